@@ -422,6 +422,7 @@ class TopicLogs(_message.Message):
     LOG_START_OFFSETS_FIELD_NUMBER: _builtins.int
     HIGH_WATERMARKS_FIELD_NUMBER: _builtins.int
     SIZES_BYTES_FIELD_NUMBER: _builtins.int
+    GAP_OFFSET_COUNTS_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def indexes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]: ...
     @_builtins.property
@@ -430,6 +431,10 @@ class TopicLogs(_message.Message):
     def high_watermarks(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]: ...
     @_builtins.property
     def sizes_bytes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]: ...
+    @_builtins.property
+    def gap_offset_counts(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """How many offsets between the two bounds are in gaps. Empty before version 0.10.0."""
+
     def __init__(
         self,
         *,
@@ -437,10 +442,11 @@ class TopicLogs(_message.Message):
         log_start_offsets: _abc.Iterable[_builtins.int] | None = ...,
         high_watermarks: _abc.Iterable[_builtins.int] | None = ...,
         sizes_bytes: _abc.Iterable[_builtins.int] | None = ...,
+        gap_offset_counts: _abc.Iterable[_builtins.int] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["high_watermarks", b"high_watermarks", "indexes", b"indexes", "log_start_offsets", b"log_start_offsets", "sizes_bytes", b"sizes_bytes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["gap_offset_counts", b"gap_offset_counts", "high_watermarks", b"high_watermarks", "indexes", b"indexes", "log_start_offsets", b"log_start_offsets", "sizes_bytes", b"sizes_bytes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -24,7 +24,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n&broker/generated/high_watermarks.proto\x12\x18ottla.high_watermarks.v1\"4\n\x0fTopicPartitions\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x12\n\npartitions\x18\x02 \x03(\x05\"q\n\x0bTellRequest\x12\x12\n\ncluster_id\x18\x01 \x01(\t\x12\x13\n\x0breceiver_id\x18\x02 \x01(\x05\x12\x39\n\x06topics\x18\x03 \x03(\x0b\x32).ottla.high_watermarks.v1.TopicPartitions\"\xce\x01\n\x0cTellResponse\x12\x17\n\x0fhigh_watermarks\x18\x01 \x03(\x03\x12\x19\n\x11log_start_offsets\x18\x02 \x03(\x03\x12S\n\x0fskipped_offsets\x18\x03 \x03(\x0b\x32:.ottla.high_watermarks.v1.TellResponse.SkippedOffsetsEntry\x1a\x35\n\x13SkippedOffsetsEntry\x12\x0b\n\x03key\x18\x01 \x01(\x05\x12\r\n\x05value\x18\x02 \x01(\x0c:\x02\x38\x01\x32g\n\x0eHighWatermarks\x12U\n\x04Tell\x12%.ottla.high_watermarks.v1.TellRequest\x1a&.ottla.high_watermarks.v1.TellResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n&broker/generated/high_watermarks.proto\x12\x18ottla.high_watermarks.v1\"4\n\x0fTopicPartitions\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x12\n\npartitions\x18\x02 \x03(\x05\"q\n\x0bTellRequest\x12\x12\n\ncluster_id\x18\x01 \x01(\t\x12\x13\n\x0breceiver_id\x18\x02 \x01(\x05\x12\x39\n\x06topics\x18\x03 \x03(\x0b\x32).ottla.high_watermarks.v1.TopicPartitions\"\xfb\x01\n\x0cTellResponse\x12\x17\n\x0fhigh_watermarks\x18\x01 \x03(\x03\x12\x19\n\x11log_start_offsets\x18\x02 \x03(\x03\x12S\n\x0fskipped_offsets\x18\x03 \x03(\x0b\x32:.ottla.high_watermarks.v1.TellResponse.SkippedOffsetsEntry\x12+\n\x04gaps\x18\x04 \x03(\x0b\x32\x1d.ottla.high_watermarks.v1.Gap\x1a\x35\n\x13SkippedOffsetsEntry\x12\x0b\n\x03key\x18\x01 \x01(\x05\x12\r\n\x05value\x18\x02 \x01(\x0c:\x02\x38\x01\"A\n\x03Gap\x12\x10\n\x08position\x18\x01 \x01(\x05\x12\x14\n\x0cstart_offset\x18\x02 \x01(\x03\x12\x12\n\nend_offset\x18\x03 \x01(\x03\x32g\n\x0eHighWatermarks\x12U\n\x04Tell\x12%.ottla.high_watermarks.v1.TellRequest\x1a&.ottla.high_watermarks.v1.TellResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -38,9 +38,11 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_TELLREQUEST']._serialized_start=122
   _globals['_TELLREQUEST']._serialized_end=235
   _globals['_TELLRESPONSE']._serialized_start=238
-  _globals['_TELLRESPONSE']._serialized_end=444
-  _globals['_TELLRESPONSE_SKIPPEDOFFSETSENTRY']._serialized_start=391
-  _globals['_TELLRESPONSE_SKIPPEDOFFSETSENTRY']._serialized_end=444
-  _globals['_HIGHWATERMARKS']._serialized_start=446
-  _globals['_HIGHWATERMARKS']._serialized_end=549
+  _globals['_TELLRESPONSE']._serialized_end=489
+  _globals['_TELLRESPONSE_SKIPPEDOFFSETSENTRY']._serialized_start=436
+  _globals['_TELLRESPONSE_SKIPPEDOFFSETSENTRY']._serialized_end=489
+  _globals['_GAP']._serialized_start=491
+  _globals['_GAP']._serialized_end=556
+  _globals['_HIGHWATERMARKS']._serialized_start=558
+  _globals['_HIGHWATERMARKS']._serialized_end=661
 # @@protoc_insertion_point(module_scope)

@@ -97,6 +97,7 @@ class TellResponse(_message.Message):
     HIGH_WATERMARKS_FIELD_NUMBER: _builtins.int
     LOG_START_OFFSETS_FIELD_NUMBER: _builtins.int
     SKIPPED_OFFSETS_FIELD_NUMBER: _builtins.int
+    GAPS_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def high_watermarks(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
         """In the order of the request; -1: the receiver does not lead it."""
@@ -111,17 +112,51 @@ class TellResponse(_message.Message):
         records below the high watermark, as a little-endian integer (ottla/core/health/lag.py).
         """
 
+    @_builtins.property
+    def gaps(self) -> _containers.RepeatedCompositeFieldContainer[Global___Gap]:
+        """The gaps of the logs (ottla/core/health/gaps.py), ascending for each log. Versions before
+        0.10.0 neither send nor read them.
+        """
+
     def __init__(
         self,
         *,
         high_watermarks: _abc.Iterable[_builtins.int] | None = ...,
         log_start_offsets: _abc.Iterable[_builtins.int] | None = ...,
         skipped_offsets: _abc.Mapping[_builtins.int, _builtins.bytes] | None = ...,
+        gaps: _abc.Iterable[Global___Gap] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["high_watermarks", b"high_watermarks", "log_start_offsets", b"log_start_offsets", "skipped_offsets", b"skipped_offsets"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["gaps", b"gaps", "high_watermarks", b"high_watermarks", "log_start_offsets", b"log_start_offsets", "skipped_offsets", b"skipped_offsets"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___TellResponse: _TypeAlias = TellResponse  # noqa: Y015
+
+@_typing.final
+class Gap(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    POSITION_FIELD_NUMBER: _builtins.int
+    START_OFFSET_FIELD_NUMBER: _builtins.int
+    END_OFFSET_FIELD_NUMBER: _builtins.int
+    position: _builtins.int
+    """The partition's position in the request."""
+    start_offset: _builtins.int
+    end_offset: _builtins.int
+    """Exclusive."""
+    def __init__(
+        self,
+        *,
+        position: _builtins.int = ...,
+        start_offset: _builtins.int = ...,
+        end_offset: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["end_offset", b"end_offset", "position", b"position", "start_offset", b"start_offset"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Gap: _TypeAlias = Gap  # noqa: Y015

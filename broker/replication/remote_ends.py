@@ -4,20 +4,22 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from itertools import groupby, islice
-from typing import TYPE_CHECKING, Final, Protocol, TypeAlias
+from typing import TYPE_CHECKING, Final, NamedTuple, Protocol, TypeAlias
 
 import grpc
 import grpc.aio
 
-from broker.generated.high_watermarks_pb2 import TellRequest, TellResponse, TopicPartitions
+from broker.generated.high_watermarks_pb2 import Gap, TellRequest, TellResponse, TopicPartitions
 from broker.generated.high_watermarks_pb2_grpc import (
     HighWatermarksServicer,
     HighWatermarksStub,
     add_HighWatermarksServicer_to_server,
 )
 from broker.rpc.channels import ClusterStateSource, InternalChannels
+from ottla.core.health.gaps import Gaps
 
 if TYPE_CHECKING:
     from broker.generated.high_watermarks_pb2_grpc import HighWatermarksAsyncStub
@@ -34,13 +36,17 @@ _PARTITIONS_PER_LOOP_YIELD: Final = 500
 TopicPartition: TypeAlias = tuple[str, int]
 LogStartAndHighWatermark: TypeAlias = tuple[int, int]
 """A log start offset (inclusive) and a high watermark (exclusive)."""
-OffsetReport: TypeAlias = tuple[int, int, int]
-"""(log start offset, high watermark, bit mask).
-
-The mask marks the recent offsets that are transaction markers or aborted records, which consumer
-lag omits.
-"""
 NOT_LEADER_OFFSET: Final = -1
+
+
+class OffsetReport(NamedTuple):
+    """What the lag needs of a log. The fields are in the order of the arguments of `lag_of`."""
+
+    start_offset: int
+    high_watermark: int
+    skipped: int = 0
+    """A bit mask of the recent offsets that are transaction markers or aborted records."""
+    gaps: Gaps = ()
 
 
 class RemoteOffsetCache:
@@ -92,9 +98,7 @@ class RemoteOffsetCache:
             looked_up, self._looked_up = self._looked_up, {}
             await self._refresh(list(looked_up))
 
-    async def ask(
-        self, partitions: Sequence[TopicPartition]
-    ) -> dict[TopicPartition, LogStartAndHighWatermark]:
+    async def ask(self, partitions: Sequence[TopicPartition]) -> dict[TopicPartition, OffsetReport]:
         """Query the leaders, bypassing the cache. Partitions without a response are omitted."""
         by_leader: dict[int, list[TopicPartition]] = {}
         for partition in partitions[:QUERIED_PARTITIONS_MAX]:
@@ -108,7 +112,7 @@ class RemoteOffsetCache:
                 for leader_and_partitions in by_leader.items()
             )
         )
-        return {partition: report[:2] for partition, report in reports.items()}
+        return reports
 
     async def _refresh(self, partitions: Sequence[TopicPartition]) -> None:
         by_leader: dict[int, list[TopicPartition]] = {}
@@ -167,10 +171,15 @@ class RemoteOffsetCache:
             if not len(starts) == len(ends) == len(chunk):
                 logger.debug("the answer of broker %d does not fit the question", leader_id)
                 return
+            gaps: dict[int, Gaps] = defaultdict(tuple)
+            for gap in response.gaps:
+                gaps[gap.position] += (range(gap.start_offset, gap.end_offset),)
             for position, partition in enumerate(chunk):
                 if ends[position] >= 0:
                     skipped = int.from_bytes(response.skipped_offsets.get(position, b""), "little")
-                    reports[partition] = starts[position], ends[position], skipped
+                    reports[partition] = OffsetReport(
+                        starts[position], ends[position], skipped, gaps[position]
+                    )
 
 
 def _chunks(partitions: Sequence[TopicPartition]) -> Iterator[list[TopicPartition]]:
@@ -196,6 +205,12 @@ class LocalPartitions(Protocol):
     """The part of ReplicaManager that finds a replica."""
 
     def maybe_partition(self, topic: str, index: int) -> LocalPartition | None: ...
+
+
+def report_of(replica: LocalPartition) -> OffsetReport:
+    """Return what the lag needs of a replica on this broker."""
+    view = replica.consumer_view
+    return OffsetReport(view.start_offset, replica.high_watermark, view.skipped_offsets, view.gaps)
 
 
 class HighWatermarkService(HighWatermarksServicer):
@@ -224,18 +239,22 @@ class HighWatermarkService(HighWatermarksServicer):
             for index in requested.partitions
         ]
         return TellResponse(
-            high_watermarks=[end for _, end, _ in reports],
-            log_start_offsets=[start for start, _, _ in reports],
+            high_watermarks=[report.high_watermark for report in reports],
+            log_start_offsets=[report.start_offset for report in reports],
             skipped_offsets={
                 position: skipped.to_bytes((skipped.bit_length() + 7) // 8, "little")
-                for position, (_, _, skipped) in enumerate(reports)
-                if skipped
+                for position, report in enumerate(reports)
+                if (skipped := report.skipped)
             },
+            gaps=[
+                Gap(position=position, start_offset=gap.start, end_offset=gap.stop)
+                for position, report in enumerate(reports)
+                for gap in report.gaps
+            ],
         )
 
     def _report(self, topic: str, index: int) -> OffsetReport:
         partition = self._partitions.maybe_partition(topic, index)
         if partition is None or not partition.is_leader:
-            return NOT_LEADER_OFFSET, NOT_LEADER_OFFSET, 0
-        view = partition.consumer_view
-        return view.start_offset, partition.high_watermark, view.skipped_offsets
+            return OffsetReport(NOT_LEADER_OFFSET, NOT_LEADER_OFFSET)
+        return report_of(partition)

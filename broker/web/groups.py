@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from broker.http.site.problems import Problem
 from broker.web.user_request import UserRequest
 from ottla.client.connections.leaders import TopicPartition
-from ottla.client.inspection.group_lag import ResetTarget, logs_of, plan_reset
+from ottla.client.inspection.group_lag import Logs, ResetTarget, logs_of, plan_reset
 from ottla.client.inspection.group_progress import Positions, Progress, positions_of, progress_of
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.security.acls import Operation, ResourceType
@@ -30,6 +30,8 @@ class PartitionOffsetReset:
     offset: int | None
     new_offset: int
     new_lag: int
+    difference: int | None
+    """How far the group moves, without gaps. None if it has no offset."""
 
 
 class GroupWithOffsets:
@@ -85,7 +87,7 @@ class GroupWithOffsets:
             starts, timestamp_ms = offsets, to.moment.timestamp_ms if to.moment else None
             target = ResetTarget(to.kind == "earliest", timestamp_ms, to.shift, to.offset)
         plan = [
-            PartitionOffsetReset(*key, offsets.get(key), new, logs.lag(key, new) or 0)
+            _reset_step(logs, key, offsets.get(key), new)
             for key, new in plan_reset(self._user.admin, logs, starts, target).items()
         ]
         requested_offsets = (
@@ -93,7 +95,7 @@ class GroupWithOffsets:
         )
         if target.shift_by is not None:
             requested_offsets = {
-                key: starts.get(key, logs.starts[key]) + target.shift_by for key in partition_keys
+                key: logs.shift(key, starts.get(key), target.shift_by) for key in partition_keys
             }
         return plan, to.note, _out_of_range_warning(plan, requested_offsets)
 
@@ -108,10 +110,7 @@ class GroupWithOffsets:
         if not new_offsets:
             raise Problem(409, "nothing is skipped: no unread record that you may read was found")
         logs, offsets = logs_of(self._user.admin, [*new_offsets]), self.offsets
-        return [
-            PartitionOffsetReset(*key, offsets.get(key), new, logs.lag(key, new) or 0)
-            for key, new in new_offsets.items()
-        ]
+        return [_reset_step(logs, key, offsets.get(key), new) for key, new in new_offsets.items()]
 
     def _partitions_to_reset(
         self, cursor: Mapping[int, int] | None, topic: str | None, partitions: str
@@ -154,6 +153,13 @@ class GroupWithOffsets:
         for name, index in offsets:
             self._user.check_partition(name, index)
         (admin.set_share_offsets if self.is_share else admin.set_offsets)(group.group_id, offsets)
+
+
+def _reset_step(
+    logs: Logs, key: TopicPartition, offset: int | None, new_offset: int
+) -> PartitionOffsetReset:
+    lag, difference = logs.lag(key, new_offset) or 0, logs.difference(key, offset, new_offset)
+    return PartitionOffsetReset(*key, offset, new_offset, lag, difference)
 
 
 def _out_of_range_warning(

@@ -5,6 +5,7 @@
     epochs         the leader epochs                               segments/epochs.py
     producers      sequences and open transactions                 producers/state.py
     damage         the damaged ranges                              damage/log_damage.py
+    gaps           the offsets that were skipped after a loss      gaps.py
     health         whether the log can be used                     health.py
     reader         look-ups by offset and time                     reader.py
     durability     plans of syncs, and results                     durability.py
@@ -75,6 +76,7 @@ from storage.log import following, sync_round
 from storage.log.checkpointer import Checkpointer
 from storage.log.durability import LogFlusher
 from storage.log.facts import ManifestUpdater
+from storage.log.gaps import LogGaps
 from storage.log.health import LogHealth
 from storage.log.message_rules import PreparedBatch, apply_topic_rules
 from storage.log.offsets import LogOffsets
@@ -251,7 +253,14 @@ class Log(LogOffsets):
         )
         self.damage.has_producers_from_snapshot = loaded.has_producers_from_snapshot
         self.damage.open(loaded.unreplayed, loaded.replay_offset, loaded.suspects)
-        self.skipped = load_marker_and_aborted_offsets(loaded.segments, self.producers)
+        self.gaps = LogGaps()
+        if self.log_end_offset > self.gaps.next_probe_offset:
+            self.gaps.probe(loaded.segments)
+            for segment in loaded.segments:
+                segment.close_files_until_needed()
+        self.skipped = load_marker_and_aborted_offsets(
+            loaded.segments, self.producers, self.gaps.ranges
+        )
         """The recent offsets of transaction markers and aborted records.
 
         Consumers skip them, so they are not reported as a group's lag.
@@ -599,6 +608,8 @@ class Log(LogOffsets):
 
     def submit_append(self, size: int) -> None:
         """Like `submit`, but also report the `size` appended bytes to the directory's writer."""
+        if self.log_end_offset > self.gaps.next_probe_offset:
+            self.gaps.probe(self.segments)
         if self.directory.writer.is_running:
             self.directory.writer.submit_append(self, size)
         else:
@@ -909,6 +920,7 @@ class Log(LogOffsets):
             self.rewrites.note_clean_offset(end_offset)
         self.epochs.truncate_to(end_offset)
         self.skipped.truncate_to(end_offset)
+        self.gaps.truncate_to(end_offset)
         self.reader.reset_log_end_samples(self.clock.now_ms(), end_offset)
         self.on_rewritten()
         self.snapshots.rebuild_producers()

@@ -11,6 +11,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from ottla.core.errors import DecodeError
+from ottla.core.health.gaps import Gaps, shift_offset
 from ottla.core.health.lag import SkippedOffsets
 from ottla.record.batch import HEADER_SIZE, read_header
 from storage.producers.markers import is_abort
@@ -27,7 +28,7 @@ TAIL_OFFSETS_TO_SCAN: Final = 100
 
 
 def load_marker_and_aborted_offsets(
-    segments: Sequence[Segment], producers: ProducerState
+    segments: Sequence[Segment], producers: ProducerState, gaps: Gaps
 ) -> SkippedOffsets:
     """Return the markers and aborted records among the last offsets of a log.
 
@@ -36,8 +37,9 @@ def load_marker_and_aborted_offsets(
     skipped = SkippedOffsets()
     with contextlib.suppress(DecodeError, OSError):
         last = next((segment for segment in reversed(segments) if segment.size), segments[-1])
-        if _has_transactions(last, producers):
-            first_offset = segments[-1].next_offset - TAIL_OFFSETS_TO_SCAN
+        first_offset = shift_offset(segments[-1].next_offset, -TAIL_OFFSETS_TO_SCAN, gaps)
+        # The last batch before a gap may be a marker, even if all producers have expired.
+        if (gaps and gaps[-1].stop > first_offset) or _has_transactions(last, producers):
             for segment in segments:
                 if segment.size and segment.next_offset > first_offset:
                     _note_segment(skipped, segment, max(first_offset, segment.base_offset))

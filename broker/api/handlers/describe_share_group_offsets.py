@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Final
 from broker.api.handlers.spec import HandlerSpec, RequestContext
 from broker.api.security.access import Operation, RequiredAccess, ResourceType
 from broker.api.security.permissions import PermissionChecker
-from broker.replication.remote_ends import LogStartAndHighWatermark, TopicPartition
+from broker.replication.remote_ends import OffsetReport, TopicPartition, report_of
 from broker.shares.state.interfaces import ShareState
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import NIL_UUID
@@ -108,13 +108,13 @@ async def _describe_topics(
 
 async def _start_offsets_and_watermarks(
     services: BrokerServices, partitions: Iterable[TopicPartition]
-) -> Mapping[TopicPartition, LogStartAndHighWatermark]:
+) -> Mapping[TopicPartition, OffsetReport]:
     """Return each partition's log start offset and high watermark, as its leader reports them."""
     bounds, remote_partitions = {}, []
     for partition in paced(partitions):
         replica = services.replicas.maybe_partition(*partition)
         if replica is not None and replica.is_leader:
-            bounds[partition] = replica.consumer_view.start_offset, replica.high_watermark
+            bounds[partition] = report_of(replica)
         else:
             remote_partitions.append(partition)
     if services.remote_ends is not None:
@@ -123,14 +123,14 @@ async def _start_offsets_and_watermarks(
 
 
 def _describe_partition(
-    index: int, state: ShareState | None, bounds: LogStartAndHighWatermark | None
+    index: int, state: ShareState | None, bounds: OffsetReport | None
 ) -> DescribeShareGroupOffsetsResponsePartition:
     partition = DescribeShareGroupOffsetsResponsePartition(index, _UNKNOWN_OFFSET)
     if state is not None and state.start_offset is not None:
         partition.start_offset = state.start_offset
         partition.leader_epoch = state.leader_epoch or 0  # Kafka's value before the first read
         if bounds is not None:
-            partition.lag = state.lag(*bounds)
+            partition.lag = state.lag(bounds.start_offset, bounds.high_watermark, bounds.gaps)
     return partition
 
 

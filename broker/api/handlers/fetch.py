@@ -74,6 +74,7 @@ from broker.api.handlers.spec import HandlerSpec, Reply, RequestContext
 from broker.coordinators.runtime.responses import respond_when_done
 from broker.ports.fair_share import fair_share_owner
 from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.health.gaps import count_offsets
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.fetch_request import FetchRequest
 from ottla.protocol.messages.fetch_response import (
@@ -630,7 +631,9 @@ class Fetch:
             if read.records is not None:
                 traffic = partition.traffic
                 traffic.bytes_out += read.records.size
-                traffic.records_out += read.records.end_offset - read.start_offset
+                traffic.records_out += count_offsets(
+                    read.start_offset, read.records.end_offset, partition.consumer_view.gaps
+                )
             data.high_watermark, data.last_stable_offset, data.log_start_offset = read.offsets
             if read.preferred_replica is not None:
                 data.preferred_read_replica = read.preferred_replica

@@ -27,6 +27,7 @@ from broker.api.handlers.spec import Response
 from broker.api.network.exchange import Exchange, Route
 from ottla.core import checked
 from ottla.core.errors import ProtocolError
+from ottla.core.health.gaps import count_offsets
 from ottla.protocol.message import Message
 from ottla.protocol.messages.fetch_response import FetchResponse
 from storage.process.memory import budget
@@ -287,7 +288,9 @@ class DirectFetch(Exchange):
                 high_watermark, last_stable_offset, _ = offsets
                 partition.idle_offset = last_stable_offset if committed_only else high_watermark
                 replica.traffic.bytes_out += len(records)
-                replica.traffic.records_out += partition.idle_offset - partition.fetch_offset
+                replica.traffic.records_out += count_offsets(
+                    partition.fetch_offset, partition.idle_offset, replica.consumer_view.gaps
+                )
         return fetch_session.response(self._codec, encoded)
 
     def body_with_throttle_time(self) -> bytes:

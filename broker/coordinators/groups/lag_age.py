@@ -19,6 +19,7 @@ from collections.abc import Callable
 from typing import Final, NamedTuple
 
 from broker.replication.remote_ends import OffsetReport
+from ottla.core.health.gaps import count_offsets, shift_offset
 from ottla.core.health.lag import EXACT_OFFSETS, LONG_WAIT_MS
 
 MARKS_MAX: Final = 64
@@ -113,17 +114,17 @@ class GrowthHistory:
 def first_unread_offset(committed_offset: int, report: OffsetReport) -> int | None:
     """Return the offset of the first record that a consumer would process, or None if none waits.
 
-    It leaves out what `lag_of` leaves out: deleted records, markers and aborted records.
+    It leaves out what `lag_of` leaves out: deleted records, gaps, markers and aborted records.
     """
-    start, end, skipped = report
+    start, end, skipped, gaps = report
     offset = max(committed_offset, start)
-    if offset >= end:
-        return None
+    count = count_offsets(offset, end, gaps)
     if not skipped:
-        return offset
-    if end - offset > EXACT_OFFSETS:
+        skipped_count = 0
+    elif count > EXACT_OFFSETS:
         # A commit after a transaction points at its marker, which may be far older than the rest.
-        return offset + 1
-    bits = skipped >> (EXACT_OFFSETS - (end - offset))
-    offset += (~bits & (bits + 1)).bit_length() - 1  # the position of the lowest zero bit
-    return offset if offset < end else None
+        skipped_count = 1
+    else:
+        bits = skipped >> (EXACT_OFFSETS - count)
+        skipped_count = (~bits & (bits + 1)).bit_length() - 1  # the position of the lowest zero bit
+    return shift_offset(offset, skipped_count + 1, gaps) - 1 if skipped_count < count else None

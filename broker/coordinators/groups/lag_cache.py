@@ -22,6 +22,7 @@ from broker.coordinators.groups.lag_age import (
 )
 from broker.coordinators.groups.positions import GroupTopic
 from broker.replication.remote_ends import OffsetReport
+from ottla.core.health.gaps import count_offsets
 from ottla.core.health.lag import EXACT_OFFSETS, lag_of
 from ottla.core.identifiers import Uuid
 
@@ -39,7 +40,7 @@ class PairLag(NamedTuple):
 
     lag: int
     offset_lag: int | None
-    """High watermark minus committed offset, as in kafka_exporter. None if there is no commit."""
+    """High watermark minus committed offset, without gaps. None if there is no commit."""
     unknown_count: int
     """The number of partitions whose logs are unknown."""
     indexes: tuple[int, ...]
@@ -66,16 +67,19 @@ class _TopicLogs:
     total_growth: int = 0
     required_distance: int = 0
     """If a group was at least this far before each end, its lag has grown as the logs have."""
+    whole_lags: dict[int, int] | None = None
+    """The lag from the start of each known log of the topic. None until a pair needs it."""
+    whole_lag_total: int = 0
 
     def note_change(self, index: int, old: OffsetReport | None, new: OffsetReport | None) -> None:
         self.is_changed = True
         if old is None or new is None:
             self.required_distance = _UNREACHABLE_DISTANCE
             return
-        (old_start, old_end, old_skipped), (start, end, skipped) = old, new
-        self.growth[index] = end - old_end
-        self.total_growth += end - old_end
-        if start != old_start or end < old_end:
+        (old_start, old_end, old_skipped, old_gaps), (start, end, skipped, gaps) = old, new
+        self.growth[index] = count_offsets(old_end, end, gaps)
+        self.total_growth += self.growth[index]
+        if start != old_start or end < old_end or gaps != old_gaps:
             self.required_distance = _UNREACHABLE_DISTANCE
         elif old_skipped or skipped:  # a short lag leaves out markers and aborted records
             self.required_distance = max(self.required_distance, EXACT_OFFSETS + 1)
@@ -125,12 +129,12 @@ class LagPass:
         elif logs.is_changed:
             entry = pair, _grown(entry[1], logs) or (yield from self._compute(pair, logs, wait))
         self._results.lags[key] = entry
-        return entry[1]
+        return (yield from self._with_other_partitions(pair, logs, entry[1]))
 
-    def high_watermark(self, pair: GroupTopic, index: int) -> int | None:
-        """Return the high watermark that `lag` has used for a partition, or None if unknown."""
+    def offset_lag(self, pair: GroupTopic, index: int, offset: int) -> int | None:
+        """Return a partition's part of `PairLag.offset_lag`, or None if its log is unknown."""
         report = self._results.logs[_key_of(pair)].reports.get(index)
-        return None if report is None else report[1]
+        return None if report is None else count_offsets(offset, report.high_watermark, report.gaps)
 
     def finish(self) -> None:
         """Replace the content of the cache with the results of this pass."""
@@ -153,10 +157,35 @@ class LagPass:
         report = logs.reports[index] = self._read_log(topic, index)
         if report is not None and self._arrivals is not None:
             if (history := logs.histories.get(index)) is None:
-                logs.histories[index] = GrowthHistory(report[1], self._arrivals.now_ms())
+                logs.histories[index] = GrowthHistory(
+                    report.high_watermark, self._arrivals.now_ms()
+                )
             else:
-                history.note(report[1], self._arrivals.now_ms())
+                history.note(report.high_watermark, self._arrivals.now_ms())
         return report
+
+    def _with_other_partitions(
+        self, pair: GroupTopic, logs: _TopicLogs, found: PairLag
+    ) -> Generator[None, None, PairLag]:
+        """Add the partitions without a commit or an owner, each from the start of its log.
+
+        The group receives their records when its members return.
+        """
+        count = len(pair.topic.partitions)
+        if found.offset_lag is None or len(found.indexes) == count:
+            return found
+        if logs.whole_lags is None:
+            logs.whole_lags = {}
+            for index in range(count):
+                if index not in logs.reports:
+                    self._read_into(logs, pair.topic.name, index)
+                if (report := logs.reports[index]) is not None:
+                    logs.whole_lags[index] = lag_of(0, *report)
+                if (index + 1) % PARTITIONS_PER_PAUSE == 0:
+                    yield None
+            logs.whole_lag_total = sum(logs.whole_lags.values())
+        other_lag = logs.whole_lag_total - sum(logs.whole_lags.get(i, 0) for i in found.indexes)
+        return found._replace(lag=found.lag + other_lag, unknown_count=count - len(logs.whole_lags))
 
     def _compute(
         self, pair: GroupTopic, logs: _TopicLogs, old_wait: Wait | None
@@ -173,14 +202,15 @@ class LagPass:
             if (report := reports[index]) is None:
                 unknown_count += 1
                 continue
-            start, end, skipped = report
-            lag += lag_of(offset or 0, start, end, skipped)
+            start, end, _, gaps = report
+            lag += lag_of(offset or 0, *report)
             if offset is None:
                 distance_min = -1
             else:
                 # The known high watermark may be older than the commit.
-                offset_lag += max(0, end - offset)
-                distance_min = min(distance_min, end - offset, end - start)
+                offset_lag += count_offsets(offset, end, gaps)
+                distance = -1 if offset > end else count_offsets(max(offset, start), end, gaps)
+                distance_min = min(distance_min, distance)
         indexes = tuple(index for index, _ in offsets)
         wait = None
         if has_commit and self._arrivals is not None:

@@ -17,13 +17,14 @@ from typing import Final
 
 from broker.api.network.dispatch import Dispatcher
 from broker.coordinators.groups.lag_cache import PARTITIONS_PER_PAUSE, LagCache, LagPass
+from broker.coordinators.groups.log_reports import read_log
 from broker.coordinators.groups.positions import (
     group_topics,
-    read_log,
-    start_offset_and_watermark,
 )
 from broker.generated.gateway_pb2 import GroupLag, Logs, LogsRequest, Pulse
 from broker.server.broker import Broker
+from broker.shares.lag import share_positions
+from ottla.core.health.gaps import count_offsets
 from ottla.core.health.problems import encode_problems
 from ottla.protocol.api import ApiKey
 from storage.process.slicing import Work, pause
@@ -149,25 +150,28 @@ def _add_group_lags(broker: Broker, lag_pass: LagPass, report: Pulse) -> Iterato
 
 def _add_share_lags(broker: Broker, report: Pulse) -> Iterator[None]:
     """Add the lags of share groups. Yields where the caller may pause."""
-    bounds_of = partial(start_offset_and_watermark, broker.replicas, broker.remote_ends)
     entries: dict[tuple[str, str], GroupLag] = {}
-    for machine in broker.share_coordinator.runtime.machines():
-        for key in [*machine.states]:
+    for position in share_positions(
+        broker.share_coordinator.runtime.machines(),
+        broker.groups.runtime.machines(),
+        broker.services.metadata.state,
+    ):
+        if position is None:
             yield None
-            share_state = machine.states.get(key)
-            topic = broker.services.metadata.state.topics.get(key.topic_id)
-            if share_state is None or topic is None or share_state.start_offset is None:
+            continue
+        group_id, topic, index, state = position
+        log = read_log(broker.replicas, broker.remote_ends, topic, index)
+        if state.start_offset is None and log and log.start_offset == log.high_watermark:
+            continue  # no record waits, wherever the group begins
+        if (entry := entries.get((group_id, topic))) is None:
+            if len(report.lags) >= REPORTED_LAGS_MAX:
+                report.has_more_lags = True
                 continue
-            if (entry := entries.get((key.group_id, topic.name))) is None:
-                if len(report.lags) >= REPORTED_LAGS_MAX:
-                    report.has_more_lags = True
-                    continue
-                entry = report.lags.add(group_id=key.group_id, topic=topic.name)
-                entries[key.group_id, topic.name] = entry
-            if (bounds := bounds_of(topic.name, key.index)) is None:
-                entry.unknown_partitions += 1
-            else:
-                entry.lag += share_state.lag(*bounds)
+            entry = entries[group_id, topic] = report.lags.add(group_id=group_id, topic=topic)
+        if (lag := position.lag(log)) is None:
+            entry.unknown_partitions += 1
+        else:
+            entry.lag += lag
 
 
 async def _add_disks(broker: Broker, report: Pulse) -> None:
@@ -196,8 +200,11 @@ def describe_logs(broker: Broker, request: LogsRequest) -> Logs:
             partition = broker.replicas.maybe_partition(topic.name, index)
             if partition is not None and partition.log is not None:
                 topic_logs.indexes.append(index)
-                topic_logs.log_start_offsets.append(partition.consumer_view.start_offset)
-                topic_logs.high_watermarks.append(partition.high_watermark)
+                start, end = partition.consumer_view.start_offset, partition.high_watermark
+                topic_logs.log_start_offsets.append(start)
+                topic_logs.high_watermarks.append(end)
+                count = count_offsets(start, end, partition.consumer_view.gaps)
+                topic_logs.gap_offset_counts.append(end - start - count)
                 topic_logs.sizes_bytes.append(partition.log.size_bytes)
             pause()
     return report

@@ -12,7 +12,7 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 
 from broker.api.network.listener import Server
 from broker.coordinators.groups.lag_cache import LagCache
-from broker.coordinators.groups.positions import start_offset_and_watermark
+from broker.coordinators.groups.log_reports import read_log
 from broker.http.metrics.activity import IDLE_RANK, ScrapeHistory, rank_of
 from broker.http.metrics.archive import archive_families
 from broker.http.metrics.confirmation import confirmation_families
@@ -34,6 +34,7 @@ from broker.http.metrics.replicas import (
 from broker.http.metrics.shares import dead_letter_families, delivery_families, share_lag_families
 from broker.http.metrics.storage import storage_families
 from broker.server.broker import Broker
+from broker.shares.lag import share_positions
 from ottla.core.clock import Clock, cluster_clock_of
 from storage.manager.manager import LogManager
 from storage.work_counts import WorkCounts
@@ -101,11 +102,9 @@ def broker_families(
     # The share lags must be collected before `group_families`. Both look up offsets of partitions
     # on other brokers in a cache, and `group_families` ends by requesting the offsets that were
     # missing.
-    bounds_of = partial(start_offset_and_watermark, broker.replicas, broker.remote_ends)
     yield from share_lag_families(
-        share_runtime.machines(),
-        metadata.state,
-        bounds_of,
+        share_positions(share_runtime.machines(), broker.groups.runtime.machines(), metadata.state),
+        partial(read_log, broker.replicas, broker.remote_ends),
         left_out,
         fetching_group_ids=share_leader.partitions.by_group if share_leader else (),
         changes=changes,

@@ -17,7 +17,8 @@ from broker.coordinators.groups.all_kinds import all_kinds
 from broker.coordinators.groups.group_coordinator import GroupCoordinator
 from broker.coordinators.groups.lag_age import ArrivalSource
 from broker.coordinators.groups.lag_cache import LagCache, LagPass
-from broker.coordinators.groups.positions import group_topics, local_age_ms, read_log
+from broker.coordinators.groups.log_reports import local_age_ms, read_log
+from broker.coordinators.groups.positions import group_topics
 from broker.coordinators.runtime.runtime import CoordinatorRuntime
 from broker.coordinators.transactions.states import TransactionState
 from broker.coordinators.transactions.transaction_coordinator import TransactionCoordinator
@@ -147,10 +148,10 @@ def _lag_families(
 
     Active groups come first, in the order of `group_topics`.
 
-    The metrics whose names end in `_offsets` compute the lag as kafka_exporter does. If the
-    partitions of a (group, topic) pair would exceed GROUP_PARTITIONS_MAX, the pair gets no
-    per-partition series at all. With only some of its partitions, a dashboard's sum would be too
-    low.
+    The metrics whose names end in `_offsets` compute the lag as kafka_exporter does, but without
+    gaps. If the partitions of a (group, topic) pair would exceed GROUP_PARTITIONS_MAX, the pair
+    gets no per-partition series at all. With only some of its partitions, a dashboard's sum would
+    be too low.
 
     `remote` caches the offsets of partitions that other brokers lead. `left_out` counts the series
     that the caps omit.
@@ -198,12 +199,12 @@ def _lag_families(
             continue
         offsets = dict(pair.offsets())
         for index in range(len(metadata.partitions)):
-            if (offset := offsets.get(index)) is None:
-                offset_lag = LAG_WITHOUT_COMMIT
-            elif (high_watermark := lag_pass.high_watermark(pair, index)) is None:
+            offset = offsets.get(index)
+            offset_lag = (
+                LAG_WITHOUT_COMMIT if offset is None else lag_pass.offset_lag(pair, index, offset)
+            )
+            if offset_lag is None:
                 continue
-            else:
-                offset_lag = max(0, high_watermark - offset)
             partition_lags.append((label_text(*pair_labels, ("partition", str(index))), offset_lag))
             if len(partition_lags) % ENTRIES_PER_PAUSE == 0:
                 yield None
@@ -219,7 +220,8 @@ def _lag_families(
     yield HighCardinalityFamily(
         GaugeMetricFamily(
             "ottla_group_lag_records",
-            "How many offsets a group is behind in a topic. Deleted offsets do not count.",
+            "How many offsets a group is behind in a topic. Deleted offsets and the gap after a "
+            "loss do not count. A partition without a commit counts from the start of its log.",
         ),
         [(label, lag) for label, lag, _ in lags],
     )
@@ -242,15 +244,16 @@ def _lag_families(
     yield HighCardinalityFamily(
         GaugeMetricFamily(
             "ottla_group_lag_offsets",
-            "High watermark minus committed offset, summed over the partitions that have a commit.",
+            "High watermark minus committed offset, without the gap after a loss, summed over the "
+            "partitions that have a commit.",
         ),
         offset_lags,
     )
     yield HighCardinalityFamily(
         GaugeMetricFamily(
             "ottla_group_partition_lag_offsets",
-            "High watermark minus committed offset. -1 if only other partitions of the topic have "
-            "a commit.",
+            "High watermark minus committed offset, without the gap after a loss. -1 if only other "
+            "partitions of the topic have a commit.",
         ),
         partition_lags,
     )

@@ -30,6 +30,7 @@ from broker.replication.traffic import TopicTraffic
 from controller.metadata.state import ClusterState
 from ottla.core.clock import Clock
 from ottla.core.health.definitions import lagging_replicas
+from ottla.core.health.gaps import count_offsets
 from ottla.core.health.lag import lag_of
 from storage.log.log import Log
 
@@ -179,7 +180,9 @@ def replica_families(
                 end_offset = follower.last_known_end_offset
                 if log is None or end_offset is None:
                     continue
-                lag = lag_of(end_offset, log.log_start_offset, log.log_end_offset)
+                lag = lag_of(
+                    end_offset, log.log_start_offset, log.log_end_offset, gaps=log.gaps.ranges
+                )
                 largest_lag = max(largest_lag, lag)
                 # A follower that is down, cut off or out of space is not slow. Other metrics report
                 # those causes. The connection to a machine without power stays open for long.
@@ -270,6 +273,17 @@ def _log_families(labelled: list[tuple[str, Partition, Log]]) -> Iterator[Family
         ((label, partition.high_watermark) for label, partition, _ in labelled),
     )
     yield HighCardinalityFamily(
+        GaugeMetricFamily(
+            "ottla_partition_gap_offsets",
+            "Offsets in the log that were skipped after a loss. No series if there are none.",
+        ),
+        (
+            (label, count)
+            for label, partition, log in labelled
+            if log.gaps.ranges and (count := _offsets_in_gaps(partition, log))
+        ),
+    )
+    yield HighCardinalityFamily(
         GaugeMetricFamily("ottla_partition_size_bytes", "Size of the log segments."),
         ((label, log.size_bytes) for label, _, log in labelled),
     )
@@ -318,6 +332,11 @@ def _start_offset(partition: Partition, log: Log) -> int:
     """
     is_offline = partition.machine.role is Role.OFFLINE
     return log.log_start_offset if is_offline else partition.consumer_view.start_offset
+
+
+def _offsets_in_gaps(partition: Partition, log: Log) -> int:
+    offsets = range(_start_offset(partition, log), log.log_end_offset)
+    return len(offsets) - count_offsets(offsets.start, offsets.stop, log.gaps.ranges)
 
 
 def _write_rank(partition: Partition, timestamp_ms: int) -> int:

@@ -1,9 +1,9 @@
 """Metrics of share groups: their deliveries, their lag and their dead letters.
 
-A partition's leader counts deliveries. The share coordinator reports the lag, because it always has
-the group's state. The leader loads that state only while members fetch from the partition. For both
-kinds of metric, the partitions of one topic are spread over brokers, and the series of all brokers
-have to be summed.
+A partition's leader counts deliveries. The coordinators report the lag (shares/lag.py), because
+they always have the group's state. The leader loads that state only while members fetch from the
+partition. For both kinds of metric, the partitions of one topic are spread over brokers, and the
+series of all brokers have to be summed.
 
 A *dead letter* is a copy, in another topic, of a record that a group has given up on. A yielded
 None lets the event loop do other work.
@@ -29,12 +29,10 @@ from broker.http.metrics.families import (
 )
 
 if TYPE_CHECKING:
-    from broker.replication.remote_ends import LogStartAndHighWatermark
+    from broker.replication.remote_ends import OffsetReport
     from broker.shares.delivery.dead_letters.writer import DeadLetterWriter
     from broker.shares.delivery.loaded import LoadedSharePartitions
-    from broker.shares.state.interfaces import ShareState
-    from broker.shares.state.machine import ShareCoordinatorMachine
-    from controller.metadata.state import ClusterState
+    from broker.shares.lag import SharePosition
 
 _COUNTERS: Final = (
     ("acquired", "ottla_share_acquired_records", "Deliveries of records, repeated ones included."),
@@ -99,9 +97,8 @@ def delivery_families(
 
 
 def share_lag_families(
-    machines: Iterable[ShareCoordinatorMachine],
-    cluster: ClusterState,
-    bounds_of: Callable[[str, int], LogStartAndHighWatermark | None],
+    positions: Iterable[SharePosition | None],
+    read_log: Callable[[str, int], OffsetReport | None],
     left_out: OmittedSeriesCounts,
     *,
     fetching_group_ids: Container[str],
@@ -114,24 +111,23 @@ def share_lag_families(
     pair is active if the group fetches from this broker, or if the pair's state has recently
     changed. Among the other pairs, those that were never fetched come last.
     """
-    states_by_pair: dict[tuple[str, str], list[tuple[int, ShareState]]] = {}
-    for machine in machines:
-        for key in [*machine.states]:
+    positions_by_pair: dict[tuple[str, str], list[SharePosition]] = {}
+    for position in positions:
+        if position is None:
             yield None
-            state, topic = machine.states.get(key), cluster.topics.get(key.topic_id)
-            # The state of a deleted topic stays for some minutes.
-            if state is not None and topic is not None:
-                states_by_pair.setdefault((key.group_id, topic.name), []).append((key.index, state))
-    pairs = [*states_by_pair]
+        else:
+            positions_by_pair.setdefault((position.group_id, position.topic), []).append(position)
+    pairs = [*positions_by_pair]
     if len(pairs) > GROUP_TOPICS_MAX:
         ranked: list[tuple[int, tuple[str, str]]] = []
-        for pair, states in states_by_pair.items():
+        for pair, of_pair in positions_by_pair.items():
             yield None
-            progress = sum(hash((state.start_offset, state.batches[-1:])) for _, state in states)
+            states = [position.state for position in of_pair]
+            progress = sum(hash((state.start_offset, state.batches[-1:])) for state in states)
             rank = rank_of(changes.observe(pair, progress, timestamp_ms), timestamp_ms)
             if pair[0] in fetching_group_ids:
                 rank = 0
-            elif rank == IDLE_RANK and all(state.leader_epoch is None for _, state in states):
+            elif rank == IDLE_RANK and all(state.leader_epoch is None for state in states):
                 rank += 1
             ranked.append((rank, pair))
         ranked.sort(key=itemgetter(0))
@@ -140,17 +136,16 @@ def share_lag_families(
     lags = dict.fromkeys(pairs, 0)
     unknown_counts: Counter[tuple[str, str]] = Counter()
     for pair in pairs:
-        for index, state in states_by_pair[pair]:
+        for position in positions_by_pair[pair]:
             yield None
-            bounds = bounds_of(pair[1], index)
-            if bounds is None or state.start_offset is None:
+            if (lag := position.lag(read_log(position.topic, position.partition))) is None:
                 unknown_counts[pair] += 1
             else:
-                lags[pair] += state.lag(*bounds)
+                lags[pair] += lag
     yield HighCardinalityFamily(
         GaugeMetricFamily(
             "ottla_share_lag_records",
-            "Unfinished offsets of a share group, in the partitions whose state is stored here.",
+            "Unfinished offsets of a share group, in the partitions that this broker reports.",
         ),
         ((_labels(pair), lag) for pair, lag in lags.items()),
     )

@@ -53,11 +53,12 @@ async def collect_log_offsets_and_sizes(
             topic = gateway.broker.services.metadata.state.topic_named(name)
             partitions = () if topic is None else topic.partitions
             columns = (logs.indexes, logs.log_start_offsets, logs.high_watermarks, logs.sizes_bytes)
-            for index, start, end, size in paced(zip(*columns, strict=True)):
+            gap_counts = logs.gap_offset_counts or [0] * len(logs.indexes)
+            for index, start, end, size, in_gaps in paced(zip(*columns, gap_counts, strict=True)):
                 if details and with_sizes:
                     facts.sizes.setdefault(broker_id, {})[name, index] = size
                 if index < len(partitions) and partitions[index].leader_id == broker_id:
-                    facts.records[name] = facts.records.get(name, 0) + end - start
+                    facts.records[name] = facts.records.get(name, 0) + end - start - in_gaps
                     facts.counted_partitions[name] = facts.counted_partitions.get(name, 0) + 1
                     if with_sizes:
                         facts.leader_bytes[name] = facts.leader_bytes.get(name, 0) + size

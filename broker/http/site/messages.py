@@ -137,7 +137,7 @@ class LogOffsetsAndSizes(Struct):
     """
 
     records: dict[str, int] = field(default_factory=dict)
-    """The number of offsets between the log start offsets and the high watermarks, by topic."""
+    """The number of offsets in the logs below the high watermarks, without gaps, by topic."""
     leader_bytes: dict[str, int] = field(default_factory=dict)
     """The total size of the leaders' logs, by topic."""
     bounds: dict[str, dict[int, tuple[int, int]]] = field(default_factory=dict)

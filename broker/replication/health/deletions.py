@@ -26,6 +26,7 @@ from typing import TYPE_CHECKING, Final
 from controller.decisions.deletion_commands import check_unprotected
 from controller.metadata.state import TOPIC
 from ottla.core.errors import DecodeError, ProtocolError
+from ottla.core.health.gaps import count_offsets
 from ottla.core.health.steps import Step, command_step
 from ottla.core.text.units import bytes_text
 from storage.log.reclaiming import is_worth_trimming
@@ -230,13 +231,17 @@ def _larger_segment_steps(chosen: Sequence[Log], state: ClusterState) -> list[St
     return [*steps.values()]
 
 
+def _count_below(log: Log, end_offset: int) -> int:
+    return count_offsets(log.log_start_offset, end_offset, log.gaps.ranges)
+
+
 def _delete_oldest_step(logs: LogManager, log: Log, end_offset: int) -> Step:
     size_bytes = sum(
         amount.size_bytes
         for offset, amount in deletable_segments(logs, log)
         if offset <= end_offset
     )
-    count, total = end_offset - log.log_start_offset, log.log_end_offset - log.log_start_offset
+    count, total = _count_below(log, end_offset), _count_below(log, log.log_end_offset)
     if count < total:
         loss = f"the oldest {count:,} of about {total:,} records of the partition"
         loss += f" ({bytes_text(size_bytes)})"
@@ -275,7 +280,7 @@ def _topic_size_text(topic_logs: Sequence[Log], state: ClusterState) -> str:
     """Describe the size of a topic. Only its logs on this disk, `topic_logs`, are known."""
     text = bytes_text(space_freed_by_removing(topic_logs).size_bytes)
     if not topic_logs[0].config.compacts:  # compaction leaves gaps between the offsets
-        record_count = sum(log.log_end_offset - log.log_start_offset for log in topic_logs)
+        record_count = sum(_count_below(log, log.log_end_offset) for log in topic_logs)
         text = f"about {record_count:,}, {text}"
     total = len(state.topics[topic_logs[0].topic_id].partitions)
     if len(topic_logs) < total:

@@ -24,6 +24,7 @@ if TYPE_CHECKING:
         TieredLog,
     )
     from ottla.core.clock import Clock
+    from ottla.core.health.gaps import Gaps
     from storage.log.log import Log
     from storage.segments.transaction_index import AbortedTransaction
 
@@ -162,7 +163,12 @@ class ConsumerView:
         The result is a bit mask of the last 1,000 offsets below the high watermark (EXACT_OFFSETS
         in ottla/core/health/lag.py). The highest bit is the newest offset.
         """
-        return self._usable_log.skipped.before(self._machine.high_watermark)
+        return self._usable_log.skipped.before(self._machine.high_watermark, self.gaps)
+
+    @property
+    def gaps(self) -> Gaps:
+        """The offsets that were skipped after a loss. No count of records includes them."""
+        return () if self.log is None else self.log.gaps.ranges
 
     @property
     def readable_log(self) -> ReadableLog:

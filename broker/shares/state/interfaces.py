@@ -23,6 +23,7 @@ from typing import NamedTuple, Protocol
 from ottla.core.configs.config_spec import parse_int, shown
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.hashing import coordinator_partition
+from ottla.core.health.gaps import Gaps, count_offsets
 from ottla.core.identifiers import Uuid, uuid_from_text, uuid_text
 
 
@@ -80,15 +81,15 @@ class ShareState:
             if state in (DeliveryState.ACKNOWLEDGED, DeliveryState.ARCHIVED)
         )
 
-    def lag(self, log_start_offset: int, high_watermark: int) -> int:
+    def lag(self, log_start_offset: int, high_watermark: int, gaps: Gaps = ()) -> int:
         """Return the number of unfinished offsets from `start_offset` on that the log has."""
         first_offset = max(self.start_offset or 0, log_start_offset)
         finished = sum(
-            len(range(max(first, first_offset), min(last + 1, high_watermark)))
+            count_offsets(max(first, first_offset), min(last + 1, high_watermark), gaps)
             for first, last, state, _ in self.batches
             if state in (DeliveryState.ACKNOWLEDGED, DeliveryState.ARCHIVED)
         )
-        return max(0, high_watermark - first_offset - finished)
+        return max(0, count_offsets(first_offset, high_watermark, gaps) - finished)
 
 
 class ShareStates(Protocol):

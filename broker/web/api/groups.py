@@ -6,7 +6,6 @@ the OpenAPI document.
 
 from __future__ import annotations
 
-from dataclasses import astuple
 from typing import Annotated, Final
 
 from msgspec import Meta, Struct
@@ -147,7 +146,10 @@ def reset(call: ValidatedApiRequest[None, Reset]) -> ResetPlan:
     plan, note, warning = view.plan_reset(call.body.to, call.body.topic, str(call.body.partition))
     if call.body.execute:
         view.set_offsets({(step.topic, step.partition): step.new_offset for step in plan})
-    offsets = [ResetOffset(*astuple(step)) for step in plan]
+    offsets = [
+        ResetOffset(step.topic, step.partition, step.offset, step.new_offset, step.new_lag)
+        for step in plan
+    ]
     return ResetPlan(call.body.execute, offsets, note or warning)
 
 

@@ -82,7 +82,9 @@ _PANELS: Final = (
         [
             (
                 f"{_of_partitions('ottla_partition_log_end_offset')} - "
-                f"{_of_partitions('ottla_partition_log_start_offset')}",
+                f"{_of_partitions('ottla_partition_log_start_offset')} - "
+                f"({_of_partitions('ottla_partition_gap_offsets')} or "
+                f"0 * {_of_partitions('ottla_partition_log_end_offset')})",
                 _PARTITION,
             )
         ],

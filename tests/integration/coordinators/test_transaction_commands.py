@@ -311,8 +311,8 @@ def test_offsets_are_forgotten(cluster: Cluster) -> None:
     delete = ("group", "delete-offsets", "forgetful", "orders:1")
     assert "--execute" in ottla(cluster, *delete)
     assert "Deleted." in ottla(cluster, *delete, "--execute")
-    (left,) = ottla_json(cluster, "group", "describe", "forgetful")["offsets"]
-    assert left["partition"] == 0
+    rows = ottla_json(cluster, "group", "describe", "forgetful")["offsets"]
+    assert [row["partition"] for row in rows if row["committed"] is not None] == [0]
 
 
 def test_a_transaction_that_ends_during_the_search_does_not_hang(cluster: Cluster) -> None:

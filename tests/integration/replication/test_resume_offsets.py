@@ -1,6 +1,9 @@
 """No group skips new records after an election that may have lost old ones (rule 66)."""
 
+import json
+import re
 import shutil
+import urllib.request
 from pathlib import Path
 
 import pytest
@@ -11,7 +14,7 @@ from ottla.client import Admin
 from ottla.client.configs import ConfigResource, ResourceKind
 from ottla.core.configs.config_changes import ConfigChange, ConfigOperation
 from ottla.testing import Cluster
-from tests.support.cluster.operating import documented, reported
+from tests.support.cluster.operating import documented, ottla, reported
 from tests.support.waiting import SECONDS_MAX, wait_until
 
 SETTINGS = {"offsets.topic.num.partitions": 1, "group.initial.rebalance.delay.ms": 0}
@@ -86,6 +89,44 @@ def test_each_lost_disk_skips_further_and_a_crash_skips_nothing():
             documented(cluster, "ottla leader elect --unclean")
             assert write(cluster, [b"new"]) == losses * LOST_OFFSETS_MAX
             assert read_from(cluster, 101, 1) == [b"new"]
+
+
+def test_no_count_includes_the_gaps_of_two_elections_after_a_restart():
+    def get(path: str) -> str:
+        with urllib.request.urlopen(f"http://{cluster.http_address(1)}{path}") as page:
+            return page.read().decode()
+
+    with Cluster(3, settings=SETTINGS) as cluster:
+        create_orders(cluster, [1, 2], {"min.insync.replicas": "1"})
+        for leader_id, follower_id in ((1, 2), (2, 1)):
+            write(cluster, [b"kept"] * 10)
+            cluster.stop(follower_id)
+            write(cluster, [b"lost"])
+            cluster.stop(leader_id)
+            cluster.start(follower_id)
+            wait_for_no_leader(cluster)
+            assert (
+                "Offsets jump by"
+                in ottla(cluster, "ottla leader elect --unclean --topic orders", code=0).output
+            )
+            cluster.start(leader_id)
+            with Admin(cluster.bootstrap) as admin:
+                wait_until(lambda: len(admin.describe_topic("orders").partitions[0].isr) == 2)
+        cluster.stop(2)
+        cluster.kill(1)
+        cluster.start(1)
+        cluster.start(2)
+        end_offset = write(cluster, [b"new"] * 2) + 2
+        with Admin(cluster.bootstrap) as admin:
+            admin.set_offsets("billing", {("orders", 0): end_offset})
+        shift = "ottla group reset-offsets billing --all-topics --shift-by -15 --execute --json"
+        [step] = json.loads(ottla(cluster, shift, code=0).output)["offsets"]
+        assert (step["new"], step["difference"], step["lag"]) == (7, -15, 15)
+        assert "total lag 15." in ottla(cluster, "ottla group describe billing", code=0).output
+        assert json.loads(get("/v1/groups/billing"))["lag"] == 15
+        assert len(read_from(cluster, 7, 15)) == 15
+        sent = re.findall(r'ottla_topic_sent_records_total{topic="orders"} (.*)', get("/metrics"))
+        assert sum(map(float, sent)) < 100
 
 
 def test_the_only_replica_skips_the_offsets_of_a_removed_newest_segment(tmp_path):

@@ -58,8 +58,8 @@ def test_only_a_commit_makes_progress(cluster, http, topic, group):
     assert [r["value"] for r in ok(http.post(f"{url}/poll", json=one))["records"]] == ["7"]
     with Admin(cluster.bootstrap) as admin:
         assert admin.committed_offsets(group) == {(topic, 1): 2}
-    (row,) = ok(http.get(url))["offsets"]
-    assert (row["offset"], row["end_offset"], row["lag"]) == (2, 3, 1)
+    rows = [(row["offset"], row["end_offset"], row["lag"]) for row in ok(http.get(url))["offsets"]]
+    assert rows == [(None, 3, 3), (2, 3, 1), (None, 3, 3)]
     assert group in [one["group"] for one in ok(http.get("/v1/groups"))["groups"]]
     ok(http.delete(url))
     problem(http.get(url), 404)

@@ -87,6 +87,8 @@ class FakePartition:
     """
 
     serving = consumer_view = requests = property(lambda self: self)
+    gaps = ()
+    skipped_offsets = 0
 
     def __init__(self, topic: str, topic_id: Uuid, index: int) -> None:
         self.topic, self.topic_id, self.index = topic, topic_id, index

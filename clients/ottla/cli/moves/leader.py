@@ -29,6 +29,11 @@ if TYPE_CHECKING:
 
 app = typer.Typer(no_args_is_help=True)
 
+_JUMP_NOTE = (
+    "Offsets jump by at least 10,000,000,000 in each elected partition, so that no group skips new "
+    "records. Internal topics and mirrors do not jump. Consumers need no reset, but a reader that "
+    "plans by offsets, such as Spark with maxOffsetsPerTrigger, must be moved across the gap."
+)
 _ARCHIVE_NOTE = (
     "Records that are in the archive return with their offsets, before their partition serves. "
     "If the elected log has other records at those offsets, a restore point keeps the archive's."
@@ -102,6 +107,8 @@ def elect(
         )
         next_steps = _give_up_advice(admin, results) if unclean and not json_output else []
     _show_results(results, json_output=json_output)
+    if unclean and elected_topics and not json_output:
+        say(_JUMP_NOTE)
     if archive_note:
         say(archive_note)
     for step in next_steps:

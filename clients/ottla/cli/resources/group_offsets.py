@@ -163,6 +163,7 @@ def reset_offsets(
         p: share_offsets[p].lag if p in share_offsets else logs.lag(p, committed.get(p))
         for p in plan
     }
+    differences = {p: logs.difference(p, committed.get(p), new) for p, new in plan.items()}
     if json_output:
         print_json(
             {
@@ -175,7 +176,7 @@ def reset_offsets(
                         "partition": index,
                         "current": committed.get((name, index)),
                         "new": plan[name, index],
-                        "difference": _offset_difference(plan, committed, (name, index)),
+                        "difference": differences[name, index],
                         "lag_before": lags[name, index],
                         "lag": logs.lag((name, index), plan[name, index]),
                     }
@@ -193,7 +194,7 @@ def reset_offsets(
                 number(committed.get((name, index))),
                 number(lags[name, index]),
                 str(new),
-                _signed_text(_offset_difference(plan, committed, (name, index))),
+                _signed_text(differences[name, index]),
                 number(logs.lag((name, index), new)),
             ]
             for (name, index), new in plan.items()
@@ -438,15 +439,6 @@ def _unknown_group_text(admin: Admin, group_id: str) -> str:
 
 
 # ---- output
-
-
-def _offset_difference(
-    plan: Mapping[TopicPartition, int],
-    committed: Mapping[TopicPartition, int],
-    partition: TopicPartition,
-) -> int | None:
-    """Return the new offset minus the committed offset, or None if nothing is committed."""
-    return plan[partition] - committed[partition] if partition in committed else None
 
 
 def _signed_text(value: int | None) -> str:

@@ -378,10 +378,11 @@ def _record_count_upper_bound(admin: Admin, name: str, partition_count: int) -> 
 
     This counts offsets, so it includes transaction markers and records that compaction has removed.
     """
+    from ottla.client.inspection.log_gaps import count_in_ranges
     from ottla.client.model import OffsetSpec
 
     everything = {(name, index): OffsetSpec.LATEST for index in range(partition_count)}
-    return sum(map(len, _deletable_ranges(admin, everything).values()))
+    return sum(count_in_ranges(admin.cluster, _deletable_ranges(admin, everything)).values())
 
 
 def undelete(

@@ -10,6 +10,7 @@ from collections import Counter
 from dataclasses import dataclass, field
 
 from ottla.client.admin import Admin
+from ottla.client.inspection.log_gaps import count_in_ranges
 from ottla.client.inspection.survey import hosts_other_topics, topic_settings
 from ottla.client.model import OffsetSpec
 from ottla.core.configs.config_spec import split_list
@@ -80,8 +81,11 @@ def _count_records_before(admin: Admin, cutoffs_ms: dict[tuple[str, int], int]) 
     """Return the number of offsets of each topic that precede their partition's cutoff time."""
     starts = admin.list_offsets(dict.fromkeys(cutoffs_ms, OffsetSpec.EARLIEST))
     ends = admin.list_offsets(dict.fromkeys(cutoffs_ms, OffsetSpec.LATEST))
-    counts: Counter[str] = Counter()
+    expired = {}
     for key, first_retained in admin.list_offsets(cutoffs_ms).items():
         end = ends[key].offset if first_retained.offset is None else first_retained.offset
-        counts[key[0]] += (end or 0) - (starts[key].offset or 0)
+        expired[key] = range(starts[key].offset or 0, end or 0)
+    counts: Counter[str] = Counter()
+    for (topic, _), count in count_in_ranges(admin.cluster, expired).items():
+        counts[topic] += count
     return {name: count for name, count in counts.most_common() if count > 0}

@@ -6,6 +6,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
+from ottla.core.health.gaps import Gaps, distance_between, shift_offset
 from ottla.core.health.lag import EXACT_OFFSETS, lag_of
 from ottla.core.text.positions import check_offset
 
@@ -24,13 +25,28 @@ class Logs:
     """How many offsets at the end of each log do not count as lag, such as transaction markers (see
     `lag_of`).
     """
+    gaps: Mapping[TopicPartition, Gaps] = field(default_factory=dict)
 
     def lag(self, partition: TopicPartition, committed: int | None) -> int | None:
         """Return the lag, or None if nothing is committed or the partition does not exist."""
         if committed is None or partition not in self.ends:
             return None
-        skipped = self.skipped.get(partition, 0)
-        return lag_of(committed, self.starts[partition], self.ends[partition], skipped)
+        skipped, gaps = self.skipped.get(partition, 0), self.gaps.get(partition, ())
+        return lag_of(committed, self.starts[partition], self.ends[partition], skipped, gaps)
+
+    def shift(self, partition: TopicPartition, committed: int | None, distance: int) -> int:
+        """Return the offset at `distance` from the committed offset, or else from the log's start.
+
+        The result may be outside the log.
+        """
+        offset = self.starts[partition] if committed is None else committed
+        return shift_offset(offset, distance, self.gaps.get(partition, ()))
+
+    def difference(self, partition: TopicPartition, committed: int | None, new: int) -> int | None:
+        """Return how far a reset moves the group, without gaps, or None if nothing is committed."""
+        if committed is None:
+            return None
+        return distance_between(committed, new, self.gaps.get(partition, ()))
 
 
 def logs_of(admin: Admin, partitions: Iterable[TopicPartition]) -> Logs:
@@ -39,6 +55,7 @@ def logs_of(admin: Admin, partitions: Iterable[TopicPartition]) -> Logs:
     Raises UNKNOWN_TOPIC_OR_PARTITION for a deleted topic, so filter with `existing` first.
     """
     from ottla.client.inspection.log_ends import read_backlogs
+    from ottla.client.inspection.log_gaps import gaps_of
     from ottla.client.model import OffsetSpec
 
     partition_list = list(partitions)
@@ -46,16 +63,18 @@ def logs_of(admin: Admin, partitions: Iterable[TopicPartition]) -> Logs:
     ends = admin.list_offsets(dict.fromkeys(partition_list, OffsetSpec.LATEST))
     start_offsets = {p: listed.offset or 0 for p, listed in starts.items()}
     end_offsets = {p: listed.offset or 0 for p, listed in ends.items()}
+    gaps = gaps_of(admin.cluster, end_offsets)
     # Fetch the last EXACT_OFFSETS offsets of each log, to find those that do not count as lag.
     tails = {
-        p: range(max(start_offsets[p], end_offsets[p] - EXACT_OFFSETS), end_offsets[p])
-        for p in partition_list
+        p: range(max(start_offsets[p], shift_offset(end, -EXACT_OFFSETS, gaps[p])), end)
+        for p, end in end_offsets.items()
     }
-    backlogs = read_backlogs(admin.cluster, tails)
+    backlogs = read_backlogs(admin.cluster, tails, gaps)
     return Logs(
         start_offsets,
         end_offsets,
-        {p: backlog.skipped.before(end_offsets[p]) for p, backlog in backlogs.items()},
+        {p: backlog.skipped.before(end_offsets[p], gaps[p]) for p, backlog in backlogs.items()},
+        gaps,
     )
 
 
@@ -76,7 +95,7 @@ class ResetTarget:
     timestamp_ms: int | None = None
     shift_by: int | None = None
     """A signed number that is added to each committed offset, or to the log's start if there is
-    none.
+    none. The offsets of a gap do not count.
     """
     offset: int | None = None
 
@@ -96,7 +115,7 @@ def plan_reset(
         # Without a record from that time on, the group continues with the next new one.
         targets = {p: logs.ends[p] if o.offset is None else o.offset for p, o in listed.items()}
     elif to.shift_by is not None:
-        targets = {p: committed.get(p, start) + to.shift_by for p, start in logs.starts.items()}
+        targets = {p: logs.shift(p, committed.get(p), to.shift_by) for p in logs.ends}
     elif to.offset is not None:
         # This rejects a number that is beyond the logs and looks like a timestamp.
         check_offset(to.offset, max(logs.ends.values(), default=0))

@@ -4,19 +4,23 @@
 `progress_of` and `lags_of` then compare the rows with the logs, and add the lag and its likely
 *cause*.
 
-If a member owns a partition and the group has committed nothing for it, the lag counts from the
-start of the log. Otherwise a consumer that is stuck before its first commit would look up to date.
+In a partition without a commit, the lag counts from the start of the log. That applies if a member
+owns the partition, or if the group has an offset in another partition of the topic. Otherwise a
+consumer that is stuck or stopped before its first commit there would look up to date.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import TYPE_CHECKING, Final, Literal
 
 from ottla.client.inspection.log_ends import Backlog, bounds_of, read_backlogs
+from ottla.client.inspection.log_gaps import gaps_of
 from ottla.client.model import GroupDescription, GroupListing
 from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.health.gaps import Gaps, count_offsets
 from ottla.core.health.lag import EXACT_OFFSETS, lag_of
 
 if TYPE_CHECKING:
@@ -62,6 +66,8 @@ class Progress:
     """The offset of the oldest unread record. Only a user who may read the topic learns it."""
     oldest_timestamp_ms: int | None = None
     cause: Cause | None = None
+    is_implied: bool = False
+    """Whether the row exists only because the group has an offset elsewhere in the topic."""
 
     @property
     def key(self) -> TopicPartition:
@@ -77,6 +83,8 @@ class Positions:
 
     group: GroupDescription
     rows: Sequence[Progress]
+    is_excerpt: bool = False
+    """Whether only these rows are wanted, and not the other partitions of their topics."""
 
     @property
     def is_share(self) -> bool:
@@ -159,13 +167,17 @@ def lags_of(
 
 
 def total_lag(rows: Iterable[Progress]) -> tuple[int | None, bool]:
-    """Return the total lag, and whether it leaves out partitions without a leader.
+    """Return the total lag, and whether it leaves out partitions in which records may wait.
 
     The total is None if no lag is known.
     """
     rows = list(rows)
     lags = [row.lag for row in rows if row.lag is not None]
-    return sum(lags) if lags else None, any(row.cause == "no leader" for row in rows)
+    is_partial = any(
+        row.cause == "no leader" or (row.lag is None and row.log_start != row.log_end)
+        for row in rows
+    )
+    return sum(lags) if lags else None, is_partial
 
 
 def _measure_lags(
@@ -180,37 +192,44 @@ def _measure_lags(
     readable_topics = set(
         filter(may_read, {row.topic for positions in groups for row in positions.rows})
     )
+    groups = _with_other_partitions(admin, groups)
     logs, leaderless = bounds_of(
         admin.cluster, {row.key for positions in groups for row in positions.rows}
     )
+    gaps = gaps_of(admin.cluster, {key: log.stop for key, log in logs.items()})
     # For each partition, the longest range of unread offsets whose batches must be fetched.
     unread: dict[TopicPartition, range] = {}
     for positions in groups:
         for row in positions.rows:
             log = logs.get(row.key)
-            if log is None or (positions.is_share and not (finds_oldest and row.lag)):
+            if log is None or (
+                positions.is_share and not (finds_oldest and (row.lag or row.is_implied))
+            ):
                 continue
             offsets = range(max(row.offset or 0, log.start), log.stop)
             # A short range is fetched so that its transaction markers do not count as lag.
-            is_needed = finds_oldest or len(offsets) <= EXACT_OFFSETS
+            is_needed = (
+                finds_oldest
+                or count_offsets(offsets.start, offsets.stop, gaps[row.key]) <= EXACT_OFFSETS
+            )
             if (
                 is_needed
                 and len(offsets) > len(unread.get(row.key, ()))
                 and row.topic in readable_topics
             ):
                 unread[row.key] = offsets
-    backlogs = read_backlogs(admin.cluster, unread)
+    backlogs = read_backlogs(admin.cluster, unread, gaps)
     rows_by_group = []
     for positions in groups:
         rows = []
         for row in positions.rows:
             if row.key in logs:
                 backlog = backlogs.get(row.key)
-                rows.append(
-                    _add_lag_and_cause(
-                        positions, row, logs[row.key], backlog, finds_oldest=finds_oldest
-                    )
+                measured = _add_lag_and_cause(
+                    positions, row, logs[row.key], gaps[row.key], backlog, finds_oldest=finds_oldest
                 )
+                if measured.lag or not row.is_implied:
+                    rows.append(measured)
             elif row.key in leaderless:
                 rows.append(replace(row, lag=None, cause="no leader"))
             elif row.offset is not None or positions.group.type != "streams":
@@ -222,8 +241,32 @@ def _measure_lags(
     return rows_by_group
 
 
+def _with_other_partitions(admin: Admin, groups: Sequence[Positions]) -> list[Positions]:
+    """Add a row for each missing partition of the topics in which a group has an offset."""
+    cluster = admin.cluster
+    topics = {row.topic for group in groups if not group.is_excerpt for row in group.rows}
+    if topics:
+        cluster.retry("looking up partitions", partial(cluster.refresh, topics))
+    completed = []
+    for positions in groups:
+        rows = {row.key: row for row in positions.rows}
+        names = {row.topic for row in positions.rows if row.offset is not None}
+        for name in () if positions.is_excerpt else names & cluster.topics.keys():
+            for index in range(len(cluster.topics[name].partitions)):
+                if (name, index) not in rows:
+                    rows[name, index] = Progress(name, index, None, is_implied=True)
+        completed.append(replace(positions, rows=[rows[key] for key in sorted(rows)]))
+    return completed
+
+
 def _add_lag_and_cause(
-    positions: Positions, row: Progress, log: range, backlog: Backlog | None, *, finds_oldest: bool
+    positions: Positions,
+    row: Progress,
+    log: range,
+    gaps: Gaps,
+    backlog: Backlog | None,
+    *,
+    finds_oldest: bool,
 ) -> Progress:
     """Return the row with its lag and cause.
 
@@ -231,9 +274,9 @@ def _add_lag_and_cause(
     None if none were.
     """
     lag = row.lag
-    if not positions.is_share:
-        skipped = 0 if backlog is None else backlog.skipped.before(log.stop)
-        lag = lag_of(row.offset or 0, log.start, log.stop, skipped)
+    if row.is_implied or not positions.is_share:
+        skipped = 0 if backlog is None else backlog.skipped.before(log.stop, gaps)
+        lag = lag_of(row.offset or 0, log.start, log.stop, skipped, gaps)
     oldest = backlog.oldest() if backlog and lag and finds_oldest else None
     offset, timestamp_ms = oldest or (None, None)
     last_stable_offset = None if backlog is None else backlog.last_stable_offset

@@ -22,6 +22,7 @@ from ottla.client.consuming.fetcher import fetch_request, fetched_partitions
 from ottla.client.errors import ConnectionLostError
 from ottla.client.model import OffsetSpec
 from ottla.core.errors import DecodeError, OttlaError
+from ottla.core.health.gaps import Gaps, count_offsets
 from ottla.core.health.lag import EXACT_OFFSETS, SkippedOffsets
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.fetch_response import FetchResponse, PartitionData
@@ -132,6 +133,7 @@ class Backlog:
     offsets: range
     next_offset: int
     """The offset at which the next fetch begins."""
+    gaps: Gaps = ()
     skipped: SkippedOffsets = field(default_factory=SkippedOffsets)
     """The offsets that do not count as lag, such as those of transaction markers."""
     last_stable_offset: int | None = None
@@ -141,9 +143,10 @@ class Backlog:
     @property
     def is_read(self) -> bool:
         """Whether no further fetch is needed, because enough was fetched or a fetch failed."""
-        if self.has_failed or self.next_offset >= self.offsets.stop:
+        if self.has_failed or not count_offsets(self.next_offset, self.offsets.stop, self.gaps):
             return True
-        return len(self.offsets) > EXACT_OFFSETS and any(
+        count = count_offsets(self.offsets.start, self.offsets.stop, self.gaps)
+        return count > EXACT_OFFSETS and any(
             header.last_offset not in self.skipped for header, _ in self.batches
         )
 
@@ -176,7 +179,7 @@ class Backlog:
             for at, header in whole_batches(records):
                 batch = records[at : at + header.size]
                 self.skipped.note(header, is_abort=_is_abort_marker(header, batch))
-                if not header.is_control:
+                if header.record_count and not header.is_control:
                     self.batches.append((header, batch))
                 self.next_offset = header.next_offset
         except DecodeError:
@@ -193,11 +196,11 @@ def _is_abort_marker(header: BatchHeader, batch: memoryview) -> bool:
 
 
 def read_backlogs(
-    cluster: Cluster, unread: Mapping[TopicPartition, range]
+    cluster: Cluster, unread: Mapping[TopicPartition, range], gaps: Mapping[TopicPartition, Gaps]
 ) -> dict[TopicPartition, Backlog]:
     """Fetch the unread batches, the shortest backlogs first. The leaders must be known."""
     backlogs = {
-        key: Backlog(offsets, offsets.start)
+        key: Backlog(offsets, offsets.start, gaps[key])
         for key, offsets in sorted(unread.items(), key=lambda item: len(item[1]))
     }
     deadline_ms = cluster.now_ms() + READING_MS_MAX

@@ -43,7 +43,11 @@ def waiting_records(
     only mark retried dead letters: if one is deleted as unused, its letters wait again.
     """
     lagging = [
-        replace(group, rows=[row for row in group.rows if row.lag and row.offset is not None])
+        replace(
+            group,
+            rows=[row for row in group.rows if row.lag and row.offset is not None],
+            is_excerpt=True,
+        )
         for group in groups
         if not group.is_share and not group.group.group_id.startswith(RETRY_GROUP_PREFIX)
     ]

@@ -1,15 +1,17 @@
 """The lag of a consumer group in a partition: one rule for commands, pages and metrics. Pure.
 
-The lag is the number of offsets from the group's position to the end of the log. If that distance
-is at most `EXACT_OFFSETS`, transaction markers and aborted records are subtracted, since no
-consumer processes them. This module calls them *skipped* offsets. A group that has read every
-record therefore has the lag 0. A larger lag includes them, because a client would have to read the
-whole backlog to find them.
+The lag is the number of offsets from the group's position to the end of the log, without the log's
+gaps (gaps.py). If that distance is at most `EXACT_OFFSETS`, transaction markers and aborted records
+are subtracted, since no consumer processes them. This module calls them *skipped* offsets. A group
+that has read every record therefore has the lag 0. A larger lag includes them, because a client
+would have to read the whole backlog to find them.
 """
 
 from __future__ import annotations
 
 from typing import Final, Protocol
+
+from ottla.core.health.gaps import Gaps, count_offsets
 
 EXACT_OFFSETS: Final = 1_000
 """The largest lag (inclusive) in which markers and aborted records do not count."""
@@ -24,15 +26,19 @@ EXACT_OFFSETS` below the log end.
 
 
 def lag_of(
-    committed_offset: int, log_start_offset: int, log_end_offset: int, skipped: int = 0
+    committed_offset: int,
+    log_start_offset: int,
+    log_end_offset: int,
+    skipped: int = 0,
+    gaps: Gaps = (),
 ) -> int:
     """Return the lag, which is never negative.
 
-    `skipped` is `SkippedOffsets.before(log_end_offset)`. The committed offset may be outside the
-    log, if records or the whole topic were deleted. The position is then the nearest offset in the
-    log. Offsets whose records compaction has removed are included in the lag.
+    `skipped` is `SkippedOffsets.before(log_end_offset, gaps)`. The committed offset may be outside
+    the log, if records or the whole topic were deleted. The position is then the nearest offset in
+    the log. Offsets whose records compaction has removed are included in the lag.
     """
-    offsets = log_end_offset - min(max(committed_offset, log_start_offset), log_end_offset)
+    offsets = count_offsets(max(committed_offset, log_start_offset), log_end_offset, gaps)
     if offsets > EXACT_OFFSETS:
         return offsets
     # The shift keeps only the bits of the offsets from the group's position on.
@@ -117,11 +123,21 @@ class SkippedOffsets:
         }
         self._base = min(self._base, offset)
 
-    def before(self, end_offset: int) -> int:
+    def before(self, end_offset: int, gaps: Gaps = ()) -> int:
         """Return the skipped offsets among the last EXACT_OFFSETS below `end_offset`, as bits.
 
-        The highest bit stands for `end_offset - 1`.
+        The highest bit stands for the last offset. The offsets of `gaps` have no bits.
         """
+        bits = self._bits_below(end_offset)
+        for gap in reversed(gaps):
+            later_count = count_offsets(gap.start, end_offset, gaps)
+            if gap.start < end_offset and later_count < EXACT_OFFSETS:
+                earlier_count = EXACT_OFFSETS - later_count
+                later_bits = bits >> earlier_count << earlier_count
+                bits = later_bits | self._bits_below(gap.start) >> later_count
+        return bits
+
+    def _bits_below(self, end_offset: int) -> int:
         shift = end_offset - EXACT_OFFSETS - self._base
         if not self._skipped or shift <= -EXACT_OFFSETS:
             return 0

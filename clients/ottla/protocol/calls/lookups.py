@@ -1,5 +1,5 @@
 """The arguments and results of the calls that look up hidden resources, the schema registry's
-address, and deleted topics.
+address, the gaps of logs, and deleted topics.
 
 A *call* is an admin request that only Ottla has. A resource is *hidden* if Kafka's lists omit it
 because the user's ACLs (*rights*) do not allow describing it.
@@ -27,6 +27,23 @@ class RegistryOffer:
     urls: tuple[str, ...] = ()
     """The registry's URLs, with the preferred URL first."""
     needs_login: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class GapQuestion:
+    """Asks a broker for the gaps (`ottla.core.health.gaps`) in its logs of these topics."""
+
+    topics: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class PartitionGaps:
+    """The gaps of one log, ascending. The end offsets are exclusive."""
+
+    topic: str
+    partition: int
+    start_offsets: tuple[int, ...]
+    end_offsets: tuple[int, ...]
 
 
 @dataclass(frozen=True, slots=True)

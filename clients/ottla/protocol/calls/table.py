@@ -301,6 +301,16 @@ HIDDEN_CHECK: Final = Call(
     reads_from=Source.BROKER,
     arguments_bytes_max=1 << 18,
 )
+LOGS_GAPS: Final = Call(
+    "/logs/gaps",
+    lookups.GapQuestion,
+    tuple[lookups.PartitionGaps, ...],
+    None,
+    changes=False,
+    other_rights="DESCRIBE on a topic, to see that topic",
+    reads_from=Source.BROKER,
+    arguments_bytes_max=4 << 20,
+)
 REGISTRY_ADDRESS: Final = Call(
     "/registry/address",
     NoArguments,

@@ -35,6 +35,7 @@ from ottla.client.errors import AuthenticationError, NoClusterError
 from ottla.client.inspection.demotion import demoted_brokers
 from ottla.client.inspection.group_progress import lags_of, positions_of_all
 from ottla.client.inspection.hanging_transactions import hanging_transactions
+from ottla.client.inspection.log_gaps import gaps_of
 from ottla.client.inspection.stalled_members import REMEDY, stalled_members
 from ottla.client.inspection.stopping import voter_states
 from ottla.client.inspection.survey import (
@@ -55,6 +56,7 @@ from ottla.client.transactions import STATE_TOPIC, has_hidden_owner
 from ottla.core.configs.topic_configs import BACKUP_ENABLE
 from ottla.core.errors import OttlaError
 from ottla.core.health.definitions import is_voter_absent, lagging_replicas
+from ottla.core.health.gaps import Gaps, count_offsets
 from ottla.core.health.host import HOST_SETTING, HostReport
 from ottla.core.health.left_out_series import LACKS_TOKEN_SETTING, LEFT_OUT_SETTING
 from ottla.core.health.load import LOAD_SETTING, BrokerLoad
@@ -178,7 +180,7 @@ class ClusterStatus:
     """A snapshot of a cluster, for `ottla status`.
 
     `records` has the number of offsets by topic, which includes transaction markers and compacted
-    records.
+    records, but no gaps.
     """
 
     cluster_id: str
@@ -190,6 +192,7 @@ class ClusterStatus:
     taken_at: float
     end_offsets: Mapping[tuple[str, int], int] = field(default_factory=dict)
     """The end offset of each partition that has a leader, by topic and partition."""
+    gaps: Mapping[tuple[str, int], Gaps] = field(default_factory=dict)
 
     def rates(self, earlier: ClusterStatus | None) -> dict[str, float]:
         """Return the records per second of each topic since `earlier`.
@@ -203,7 +206,11 @@ class ClusterStatus:
         appended = {topic: 0 for topic in self.records if topic in earlier.records}
         for (topic, index), end_offset in self.end_offsets.items():
             if (topic, index) in earlier.end_offsets:
-                appended[topic] += max(0, end_offset - earlier.end_offsets[topic, index])
+                earlier_end, gaps = (
+                    earlier.end_offsets[topic, index],
+                    self.gaps.get((topic, index), ()),
+                )
+                appended[topic] += count_offsets(earlier_end, end_offset, gaps)
         return {topic: count / seconds for topic, count in appended.items()}
 
 
@@ -260,9 +267,10 @@ def observe(
         )
     start_offsets = _list_partition_offsets(admin, topics, OffsetSpec.EARLIEST, silent)
     end_offsets = _list_partition_offsets(admin, topics, OffsetSpec.LATEST, silent)
+    gaps = gaps_of(admin.cluster, end_offsets)
     records = {topic.name: 0 for topic in topics}
     for (name, index), end_offset in end_offsets.items():
-        records[name] += end_offset - start_offsets[name, index]
+        records[name] += count_offsets(start_offsets[name, index], end_offset, gaps[name, index])
     return ClusterStatus(
         cluster_id=cluster.cluster_id,
         bootstrap=bootstrap,
@@ -272,6 +280,7 @@ def observe(
         records=records,
         taken_at=time.monotonic(),
         end_offsets=end_offsets,
+        gaps=gaps,
     )
 
 

@@ -22,7 +22,9 @@ from broker.http.gateway.reports import LagReporter, build_lag_report
 from broker.http.metrics import coordinators
 from broker.http.metrics.families import OmittedSeriesCounts
 from broker.replication.remote_ends import OffsetReport
-from broker.shares.state.interfaces import SharePartitionKey
+from broker.shares.groups.group import ShareGroup
+from broker.shares.groups.records import TopicStateInitialization
+from broker.shares.state.interfaces import SharePartitionKey, ShareState
 from ottla.core.health.lag import EXACT_OFFSETS
 from storage.process.slicing import wait
 from tests.support.broker.metrics_page import values
@@ -37,7 +39,7 @@ class Coordinator:
 
     def __init__(self, partitions: int, groups: int = 0) -> None:
         self.topic = SimpleNamespace(name="t", topic_id=b"1" * 16, partitions=[None] * partitions)
-        self.logs: Logs = dict.fromkeys(range(partitions), (0, 10, 0))
+        self.logs: Logs = dict.fromkeys(range(partitions), OffsetReport(0, 10))
         self.owned: list[tuple[str, int]] = []
         self.machine = SimpleNamespace(offsets=OffsetStore(), groups={})
         self.share_states: dict[Any, Any] = {}
@@ -50,7 +52,6 @@ class Coordinator:
             replicas=SimpleNamespace(maybe_partition=lambda *_: None),
             remote_ends=SimpleNamespace(
                 report=lambda _, index: self.logs.get(index),
-                bounds=lambda _, index: (report := self.logs.get(index)) and report[:2],
                 on_scrape_finished=lambda: None,
             ),
             share_coordinator=SimpleNamespace(
@@ -103,7 +104,7 @@ def test_a_repeated_report_reads_no_offsets_of_groups_that_have_not_committed(
     def steps_of(partitions: int, groups: int) -> int:
         node, cache = Coordinator(partitions, groups), LagCache()
         report(node, cache)
-        node.logs.update(dict.fromkeys(node.logs, (0, end_offset, 0)))
+        node.logs.update(dict.fromkeys(node.logs, OffsetReport(0, end_offset)))
         node.commit("g0", 0, 5)
         with Steps() as steps:
             found = report(node, cache)
@@ -127,17 +128,19 @@ def test_remembered_lags_equal_new_ones_after_any_change(seed: int) -> None:
     )
     for _ in range(300):
         index = rng.randrange(len(node.topic.partitions))
-        start, end, skipped = node.logs.get(index) or (0, 10, 0)
+        start, end, skipped, gaps = node.logs.get(index) or OffsetReport(0, 10)
         group_id = f"g{rng.randrange(3)}"
         match rng.randrange(24):
             case 0:
                 node.logs[index] = None
             case 1:
-                node.logs[index] = rng.randint(start, end), end, skipped
+                node.logs[index] = OffsetReport(rng.randint(start, end), end, skipped, gaps)
             case 2:
-                node.logs[index] = start, rng.randint(start, end), 0
+                node.logs[index] = OffsetReport(start, rng.randint(start, end))
             case 3 | 4:
-                node.logs[index] = start, end + 3, rng.getrandbits(EXACT_OFFSETS)
+                node.logs[index] = OffsetReport(
+                    start, end + 3, rng.getrandbits(EXACT_OFFSETS), gaps
+                )
             case 5:
                 node.commit(group_id, index, None)
             case 6:
@@ -150,8 +153,11 @@ def test_remembered_lags_equal_new_ones_after_any_change(seed: int) -> None:
                 node.machine.offsets = OffsetStore()
             case 10 | 11 | 12 | 13:
                 node.commit(group_id, index, rng.choice([1, rng.randint(start, end), end + 5]))
+            case 14:
+                gap = range(end, end + 10**10)
+                node.logs[index] = OffsetReport(start, gap.stop, skipped, (*gaps, gap))
             case _:
-                node.logs[index] = start, end + rng.choice([1, 7, 600]), 0
+                node.logs[index] = OffsetReport(start, end + rng.choice([1, 7, 600]), 0, gaps)
         assert node.scrape(cache) == node.scrape(LagCache())
 
 
@@ -168,6 +174,38 @@ def test_a_group_that_is_deleted_and_commits_again_gets_its_new_lag() -> None:
     assert not node.machine.offsets.group_ids_by_topic
 
 
+def test_no_lag_counts_a_gap() -> None:
+    node, cache, gap = Coordinator(1, groups=1), LagCache(), range(10, 10**10)
+    node.share_states[SharePartitionKey("queue", node.topic.topic_id, 0)] = ShareState(0, 4)
+    node.scrape(cache)
+    node.logs[0] = OffsetReport(0, gap.stop + 2, gaps=(gap,))
+    found = node.scrape(cache)
+    assert found["ottla_group_lag_records", "g0", "t"] == 8
+    assert found["ottla_group_lag_offsets", "g0", "t"] == 8
+    assert found["ottla_group_partition_lag_offsets", "g0", "0", "t"] == 8
+    assert [entry.lag for entry in node.pulse(LagCache()).lags] == [8, 8]
+
+
+def test_a_stopped_group_lags_in_a_partition_without_a_commit() -> None:
+    node, cache = Coordinator(1, groups=1), LagCache()
+    node.pulse(cache)
+    node.topic.partitions = [None] * 3
+    node.logs[1] = OffsetReport(20, 70)
+    (entry,) = node.pulse(cache).lags
+    assert (entry.lag, entry.unknown_partitions) == (6 + 50, 1)
+
+
+def test_a_stopped_share_group_lags_in_an_added_partition() -> None:
+    node = Coordinator(2)
+    node.share_states[SharePartitionKey("queue", node.topic.topic_id, 0)] = ShareState(0, 10)
+    group = node.machine.groups["queue"] = ShareGroup("queue")
+    stored = TopicStateInitialization("t", planned_partition_count=1, initialized_partition_count=1)
+    group.topics = {node.topic.topic_id: stored}
+    node.logs[1] = OffsetReport(0, 50)
+    (entry,) = node.pulse(LagCache()).lags
+    assert (entry.lag, entry.unknown_partitions) == (50, 0)
+
+
 def test_a_pulse_and_its_cache_end_at_the_cap(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(reports, "REPORTED_LAGS_MAX", 3)
     assert not Coordinator(1, groups=3).pulse(LagCache()).has_more_lags
@@ -181,9 +219,7 @@ def test_a_pulse_sums_the_partitions_of_a_share_group() -> None:
     node = Coordinator(3)
     node.logs[2] = None
     for index in range(3):
-        node.share_states[SharePartitionKey("queue", node.topic.topic_id, index)] = SimpleNamespace(
-            start_offset=4, lag=lambda _, end: end - 4
-        )
+        node.share_states[SharePartitionKey("queue", node.topic.topic_id, index)] = ShareState(0, 4)
     (entry,) = node.pulse(LagCache()).lags
     assert (entry.group_id, entry.lag, entry.unknown_partitions) == ("queue", 12, 1)
 
@@ -220,6 +256,6 @@ async def test_pulses_repeat_lags_only_if_there_are_too_many_pairs(
     node = Coordinator(1, groups=1)
     reporter, lags = LagReporter(node.broker), []
     for end_offset in (10, 20, 30):
-        node.logs[0] = 0, end_offset, 0
+        node.logs[0] = OffsetReport(0, end_offset)
         lags.append((await reporter.report()).lags[0].lag)
     assert lags == [6, 16, last_lag]

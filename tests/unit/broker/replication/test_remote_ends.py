@@ -16,6 +16,8 @@ from broker.rpc.server import GrpcServer
 from tests.support.in_loop import in_loop
 from tests.support.waiting import async_wait_until
 
+GAPS = (range(50, 60), range(70, 80))
+
 
 class Leader:
     """Broker 2: it leads `orders` 0 to 2,999, but for 7, which it follows."""
@@ -32,7 +34,9 @@ class Leader:
         return SimpleNamespace(
             is_leader=index != 7,
             high_watermark=self.end + index,
-            consumer_view=SimpleNamespace(start_offset=self.start, skipped_offsets=index << 990),
+            consumer_view=SimpleNamespace(
+                start_offset=self.start, skipped_offsets=index << 990, gaps=GAPS[:index]
+            ),
         )
 
 
@@ -44,7 +48,7 @@ class Nodes:
         """Pages are made until one of `orders` 0 to `count` - 1 is as it should be."""
 
         def make_page() -> bool:
-            bounds = [self.ends.bounds("orders", index) for index in range(count)]
+            bounds = [self.ends.report("orders", index) for index in range(count)]
             assert {one[0] for one in bounds if one is not None} <= {self.leader.start}
             self.ends.on_scrape_finished()
             return is_so([None if one is None else one[1] for one in bounds])
@@ -93,7 +97,7 @@ async def nodes(
 @in_loop
 async def test_what_a_page_misses_the_next_ones_have() -> None:
     async with nodes() as made:
-        assert made.ends.bounds("orders", 0) is None
+        assert made.ends.report("orders", 0) is None
         await made.page(3, lambda told: told == [100, 101, 102])
         made.leader.end = 200
         await made.page(3, lambda told: told == [200, 201, 202])
@@ -103,8 +107,8 @@ async def test_what_a_page_misses_the_next_ones_have() -> None:
 async def test_the_leader_reports_the_offsets_that_are_no_lag() -> None:
     async with nodes() as made:
         await made.page(3, lambda told: told == [100, 101, 102])
-        assert made.ends.report("orders", 0) == (40, 100, 0)
-        assert made.ends.report("orders", 2) == (40, 102, 2 << 990)
+        assert made.ends.report("orders", 0) == (40, 100, 0, ())
+        assert made.ends.report("orders", 2) == (40, 102, 2 << 990, GAPS)
 
 
 @in_loop
@@ -150,7 +154,7 @@ async def test_a_leader_that_is_gone_leaves_what_it_told_and_a_deleted_topic_not
 async def test_what_is_asked_for_has_a_bound() -> None:
     async with nodes() as made:
         for index in range(remote_ends.QUERIED_PARTITIONS_MAX + 10):
-            made.ends.bounds("none", index)
+            made.ends.report("none", index)
         assert len(made.ends._looked_up) == remote_ends.QUERIED_PARTITIONS_MAX
 
 
@@ -158,8 +162,8 @@ async def test_what_is_asked_for_has_a_bound() -> None:
 async def test_strangers_are_told_nothing() -> None:
     async with nodes(cluster_id="another") as made:
         for _ in range(5):
-            made.ends.bounds("orders", 0)
+            made.ends.report("orders", 0)
             made.ends.on_scrape_finished()
             await asyncio.sleep(0.02)
-        assert made.ends.bounds("orders", 0) is None
+        assert made.ends.report("orders", 0) is None
         assert made.leader.asked == 0

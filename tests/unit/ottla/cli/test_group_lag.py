@@ -3,6 +3,7 @@
 import pytest
 
 from ottla.client.consuming.groups import encode_assignment
+from ottla.client.inspection.group_progress import Progress, total_lag
 from ottla.core.errors import ErrorCode
 from ottla.protocol.api import ApiKey
 from ottla.record.build import build_batch
@@ -97,3 +98,19 @@ def test_the_list_shows_the_groups_of_a_topic(ottla):
     assert ottla("group", "list", "--topic", "unread", "--json").json == []
     assert "'missing'" in ottla("group", "list", "--topic", "missing").errors
     assert "Lag" not in ottla("group", "list", "--no-lag").lines[0]
+
+
+def test_a_stopped_group_lags_in_a_partition_without_a_commit(ottla):
+    ottla.kafka.members, ottla.kafka.assignments = {}, {}
+    write(ottla, 1)
+    write(ottla, 50, index=1)
+    ottla.kafka.committed = {("t", 0): 1}
+    described = ottla("group", "describe", "readers", "--json").json
+    assert [(row["committed"], row["lag"]) for row in described["offsets"]] == [(1, 0), (None, 50)]
+    assert ottla("group", "list", "--json").json[0]["lag"] == described["lag"] == 50
+
+
+def test_the_total_is_partial_if_a_share_group_has_no_start_offset_where_records_are():
+    known = Progress("t", 0, 5, lag=0, log_start=0, log_end=5)
+    assert total_lag([known, Progress("t", 1, None, log_start=0, log_end=50)]) == (0, True)
+    assert total_lag([known, Progress("t", 1, None, log_start=7, log_end=7)]) == (0, False)

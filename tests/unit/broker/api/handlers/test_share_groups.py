@@ -105,7 +105,9 @@ async def test_lag_counts_the_unfinished_offsets_in_the_log(
             key, (await cluster.states.read(key, 1)).state_epoch, 1, None, batches
         )
         replica = SimpleNamespace(
-            consumer_view=SimpleNamespace(start_offset=log_start_offset),
+            consumer_view=SimpleNamespace(
+                start_offset=log_start_offset, skipped_offsets=0, gaps=()
+            ),
             high_watermark=high_watermark,
             is_leader=is_leader,
         )

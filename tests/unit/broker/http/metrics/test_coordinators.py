@@ -14,6 +14,7 @@ from broker.coordinators.groups.stored import CommittedOffset, OffsetRecord
 from broker.http.metrics import coordinators as module
 from broker.http.metrics.coordinators import group_families, runtime_families, transaction_families
 from broker.http.metrics.families import OmittedSeriesCounts
+from broker.replication.remote_ends import OffsetReport
 from broker.replication.state.partition_machine import Role
 from storage.process.measures import DurationHistogram
 from tests.support.broker.metrics_page import values
@@ -32,13 +33,9 @@ class Remote:
         self.start = start
         self.pages = 0
 
-    def report(self, topic: str, index: int) -> tuple[int, int, int] | None:
+    def report(self, topic: str, index: int) -> OffsetReport | None:
         end = self.ends.get((topic, index))
-        return None if end is None else (self.start, end, 0)
-
-    def bounds(self, topic: str, index: int) -> tuple[int, int] | None:
-        report = self.report(topic, index)
-        return None if report is None else report[:2]
+        return None if end is None else OffsetReport(self.start, end)
 
     def on_scrape_finished(self) -> None:
         self.pages += 1
@@ -79,7 +76,7 @@ def replicas(
             return None
         role = Role.OFFLINE if (topic, index) in offline else Role.FOLLOWER
         return SimpleNamespace(
-            consumer_view=SimpleNamespace(start_offset=start, skipped_offsets=0, log=None),
+            consumer_view=SimpleNamespace(start_offset=start, skipped_offsets=0, gaps=(), log=None),
             high_watermark=ends[topic, index],
             machine=SimpleNamespace(role=role, node_id=1),
             is_leader=False,
@@ -105,7 +102,7 @@ def page(
 
 
 def test_the_lag_is_complete_though_other_brokers_have_the_partitions() -> None:
-    remote = Remote({("orders", 1): 50, ("orders", 2): 7})
+    remote = Remote({("orders", 1): 50, ("orders", 2): 7, ("orders", 3): 0})
     made = groups(
         machine(("g", "orders", 0, 10), ("g", "orders", 1, 20), ("g", "orders", 2, 7)),
         machine(("h", "orders", 3, 0), ("h", "orders", 0, 99)),
@@ -113,9 +110,8 @@ def test_the_lag_is_complete_though_other_brokers_have_the_partitions() -> None:
     found = page(made, replicas({("orders", 0): 12}), remote)
     assert found["ottla_group_lag_records", "g", "orders"] == 2 + 30 + 0
     assert found["ottla_group_lag_unknown_partitions", "g", "orders"] == 0
-    # It is beyond the end that a follower knows of; of the other nobody has told yet.
-    assert found["ottla_group_lag_records", "h", "orders"] == 0
-    assert found["ottla_group_lag_unknown_partitions", "h", "orders"] == 1
+    # The commit is beyond the follower's end, and two partitions have no commit.
+    assert found["ottla_group_lag_records", "h", "orders"] == 0 + 50 + 7
     assert found["ottla_group_offsets",] == 5
     assert remote.pages == 1
 
@@ -133,8 +129,8 @@ def test_what_the_log_has_no_longer_is_no_lag() -> None:
         replicas({("t", 0): 100, ("t", 1): 100}, start=90),
         Remote({("t", 2): 100, ("t", 3): 100}, start=90),
     )
-    assert found["ottla_group_lag_records", "g", "t"] == 10 + 5
-    assert found["ottla_group_lag_records", "h", "t"] == 10 + 5
+    assert found["ottla_group_lag_records", "g", "t"] == 10 + 5 + 2 * 10
+    assert found["ottla_group_lag_records", "h", "t"] == 10 + 5 + 2 * 10
 
 
 def test_a_replica_that_catches_up_does_not_know_the_end() -> None:
@@ -143,7 +139,7 @@ def test_a_replica_that_catches_up_does_not_know_the_end() -> None:
     found = page(made, here, Remote({("orders", 0): 40}))
     assert found["ottla_group_lag_records", "g", "orders"] == 30
     found = page(made, here, Remote())
-    assert found["ottla_group_lag_unknown_partitions", "g", "orders"] == 1
+    assert found["ottla_group_lag_unknown_partitions", "g", "orders"] == 4
 
 
 def test_offsets_of_a_deleted_topic_are_no_lag_of_its_successor() -> None:
@@ -151,8 +147,8 @@ def test_offsets_of_a_deleted_topic_are_no_lag_of_its_successor() -> None:
     for index, topic_id in ((1, OTHER_ID), (2, TOPIC_ID)):
         committed = CommittedOffset(3, -1, "", 0, topic_id=topic_id)
         made.offsets.replay(OffsetRecord("g", "t", index, committed))
-    found = page(groups(made), replicas({("t", index): 10 for index in range(3)}))
-    assert found["ottla_group_lag_records", "g", "t"] == 7 + 7
+    found = page(groups(made), replicas({("t", index): 10 for index in range(4)}))
+    assert found["ottla_group_lag_records", "g", "t"] == 7 + 10 + 7 + 10
     assert found["ottla_group_lag_unknown_partitions", "g", "t"] == 0
     assert ("ottla_group_lag_records", "g", "gone") not in found
 
@@ -166,7 +162,7 @@ def test_a_partition_of_a_member_counts_from_its_start_until_the_first_commit() 
     )
     made = groups(machine(("g", "t", 0, 8), groups={"g": group, "new": group}))
     found = page(made, replicas({("t", index): 10 for index in range(4)}, start=3))
-    assert found["ottla_group_lag_records", "g", "t"] == 2 + 7
+    assert found["ottla_group_lag_records", "g", "t"] == 2 + 3 * 7
     assert found["ottla_group_lag_records", "new", "t"] == 7 + 7
     assert offset_lags(found, "g") == (2, {0: 2, 1: -1, 2: -1, 3: -1})
     assert offset_lags(found, "new") == (None, {})

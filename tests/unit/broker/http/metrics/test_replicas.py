@@ -33,6 +33,7 @@ def partition(
             log_end_offset=10,
             log_start_offset=3,
             size_bytes=100,
+            gaps=SimpleNamespace(ranges=()),
             segment_list=SimpleNamespace(active=SimpleNamespace(modified_ms=written_ms)),
         ),
         consumer_view=SimpleNamespace(start_offset=3),
@@ -228,3 +229,11 @@ def test_topics_that_are_written_or_read_come_first_at_the_cap(
         "orders": 1,
     }
     assert left_out.active_kinds == set()
+
+
+def test_a_gap_is_reported_and_is_no_lag_of_a_follower() -> None:
+    leader = partition(0, Role.LEADER, behind=2)
+    leader.log.log_end_offset, leader.log.gaps.ranges = 10**10, (range(10, 10**10),)
+    found = page([leader])
+    assert found["ottla_partition_replica_lag_records", "0", "orders"] == 2
+    assert found["ottla_partition_gap_offsets", "0", "orders"] == 10**10 - 10

@@ -8,12 +8,14 @@ import pytest
 from broker.http.metrics import shares
 from broker.http.metrics.activity import ValueChanges
 from broker.http.metrics.families import OmittedSeriesCounts
+from broker.replication.remote_ends import OffsetReport
 from broker.shares.delivery.machine import RecordCounts
+from broker.shares.lag import share_positions
 from broker.shares.state.interfaces import DeliveryState, SharePartitionKey, ShareState, StateBatch
 from tests.support.broker.metrics_page import values
 
 JOBS, DELETED = bytes([1] * 16), bytes([2] * 16)
-BOUNDS = {0: (0, 10), 1: (6, 10), 2: (0, 10)}
+BOUNDS = {0: OffsetReport(0, 10), 1: OffsetReport(6, 10), 2: OffsetReport(0, 10)}
 
 
 def lags(
@@ -23,8 +25,7 @@ def lags(
     cluster: Any = SimpleNamespace(topics={JOBS: SimpleNamespace(name="jobs")})
     left_out = OmittedSeriesCounts()
     families = shares.share_lag_families(
-        machines,
-        cluster,
+        share_positions(machines, (), cluster),
         lambda _, i: BOUNDS.get(i),
         left_out,
         fetching_group_ids={"fetching"},

@@ -23,7 +23,7 @@ class Coordinator:
     """Coordinates the group `g`, which reads two partitions on other brokers."""
 
     def __init__(self, end: int = 0) -> None:
-        self.logs: list[OffsetReport | None] = [(0, end, 0), (0, 0, 0)]
+        self.logs: list[OffsetReport | None] = [OffsetReport(0, end), OffsetReport(0, 0)]
         self._now_ms, self._cache, self._offsets = 0, LagCache(), OffsetStore()
         self.commit(0, 0)
 
@@ -55,9 +55,9 @@ def marked(*from_end: int) -> int:
 def test_the_age_counts_from_the_first_unread_record_and_not_from_the_quiet_time_before() -> None:
     node = Coordinator()
     assert [node.age_at(0), node.age_at(5_000)] == [0, 0]
-    node.logs[0] = 0, 1, 0
+    node.logs[0] = OffsetReport(0, 1, 0)
     assert [node.age_at(5_010), node.age_at(5_070)] == [0, 60]
-    node.logs[0] = 0, 2, 0
+    node.logs[0] = OffsetReport(0, 2, 0)
     assert node.age_at(5_100) == 90
     node.commit(0, 1)
     assert node.age_at(5_110) == 10
@@ -68,18 +68,18 @@ def test_the_age_counts_from_the_first_unread_record_and_not_from_the_quiet_time
 def test_markers_aborted_records_and_deleted_records_have_no_age() -> None:
     node = Coordinator()
     node.age_at(0)
-    node.logs[0] = 1, 4, marked(1, 2, 3)
+    node.logs[0] = OffsetReport(1, 4, marked(1, 2, 3))
     assert [node.age_at(10), node.age_at(1_000)] == [0, 0]
-    node.logs[0] = 1, 5, marked(2, 3, 4)
+    node.logs[0] = OffsetReport(1, 5, marked(2, 3, 4))
     assert [node.age_at(2_000), node.age_at(2_030)] == [0, 30]
 
 
 def test_a_burst_after_an_old_marker_is_young() -> None:
     node = Coordinator()
     node.age_at(0)
-    node.logs[0] = 0, 1, marked(1)
+    node.logs[0] = OffsetReport(0, 1, marked(1))
     node.age_at(10)
-    node.logs[0] = 0, 5_000, marked(1)
+    node.logs[0] = OffsetReport(0, 5_000, marked(1))
     assert node.age_at(9_000) == 0
 
 
@@ -95,7 +95,7 @@ def test_an_unknown_age_has_no_series_until_it_is_certainly_long() -> None:
 def test_the_age_in_a_stuck_partition_never_drops_while_the_others_advance() -> None:
     node = Coordinator()
     for second in range(500):
-        node.logs = [(0, second, 0), (0, second, 0)]
+        node.logs = [OffsetReport(0, second), OffsetReport(0, second)]
         node.commit(0, min(second, 100))
         node.commit(1, second)
         assert node.age_at(second * 10) == max(0, second - 101) * 10
@@ -122,7 +122,9 @@ def test_offsets_that_are_written_again_get_a_new_time() -> None:
 @given(st.integers(0, 12), st.integers(0, 10), st.sets(st.integers(1, 10)))
 def test_a_record_waits_exactly_if_there_is_lag(offset: int, start: int, skips: set[int]) -> None:
     unread = [at for at in range(max(offset, start), 10) if 10 - at not in skips]
-    assert first_unread_offset(offset, (start, 10, marked(*skips))) == min(unread, default=None)
+    assert first_unread_offset(offset, OffsetReport(start, 10, marked(*skips))) == min(
+        unread, default=None
+    )
     assert len(unread) == lag_of(offset, start, 10, marked(*skips))
 
 
@@ -131,3 +133,14 @@ def test_a_segment_knows_by_when_each_offset_had_arrived() -> None:
     arrivals.sample(2)
     arrivals.last_ms = 9_000
     assert [arrivals.arrived_by_ms(offset) for offset in (1, 2)] == [1_000, 9_000]
+
+
+def test_a_gap_has_no_age_and_the_first_record_behind_it_has_its_own() -> None:
+    node, gap = Coordinator(end=5), range(5, 10**10)
+    node.commit(0, 4)
+    node.logs[0] = OffsetReport(0, 5, marked(1))
+    node.age_at(0)
+    node.logs[0] = OffsetReport(0, gap.stop, marked(1), (gap,))
+    assert [node.age_at(10), node.age_at(2_000)] == [0, 0]
+    node.logs[0] = OffsetReport(0, gap.stop + 1, marked(2), (gap,))
+    assert [node.age_at(3_000), node.age_at(3_030)] == [0, 30]
