@@ -10,7 +10,7 @@ and every length. It also corrects the header's max timestamp. The topic's rules
 | `compression.type` | it names another codec than the batch has |
 
 The records may decompress to 128 MiB, or to `decompressed_bytes_max` if `must_read_records` holds.
-Each record costs up to a microsecond if the loops are interpreted. Compressing the records again
+Each record costs one or two microseconds if the loops are interpreted. Compressing them again
 takes 4 to 30 ms per MB at the default levels, depending on the codec. The Produce handler therefore
 calls `prepare` before the append, where other requests may run meanwhile. If the recompressed batch
 does not decompress correctly, the original batch is stored.
