@@ -415,6 +415,15 @@ groups:
           remedy: "Reuse producers, or shorten producer.id.expiration.ms with 'ottla config set'; 'ottla doctor' names the topics."
           procedure: "docs/operate/recovery.md#too-many-producers"
 
+      - alert: OttlaTooManyIdleGroups
+        expr: ottla_node_problem{kind="too_many_idle_groups"} == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} keeps so many unused groups that it may soon delete some"
+          remedy: "Delete the groups that nobody needs, or raise ottla.offsets.idle.max.entries."
+          procedure: "docs/operate/topics-and-groups.md#too-many-idle-groups"
+
       # Partitions without a leader or with too few replicas refuse too. Their own alerts name that cause.
       - alert: OttlaRequestsRefused
         expr: ottla_node_problem{kind="requests_refused"} == 1

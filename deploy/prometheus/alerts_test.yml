@@ -637,6 +637,7 @@ tests:
       - {series: 'ottla_node_problem{instance="a",kind="memory_short"}', values: "0x8 1x30 0x8"}
       - {series: 'ottla_node_problem{instance="a",kind="files_replaced"}', values: "0x8 1x30 0x8"}
       - {series: 'ottla_node_problem{instance="a",kind="too_many_producers"}', values: "0x8 1x30 0x8"}
+      - {series: 'ottla_node_problem{instance="a",kind="too_many_idle_groups"}', values: "0x8 1x30 0x8"}
       - {series: 'ottla_node_problem{instance="a",kind="requests_refused"}', values: "0x8 1x30 0x8"}
       - {series: 'ottla_node_problem{instance="a",kind="internal_topic_missing"}', values: "0x8 1x30 0x8"}
       - {series: 'ottla_node_problem{instance="a",kind="archive_behind"}', values: "0x8 1x30 0x8"}
@@ -681,6 +682,7 @@ tests:
           - {labels: '{alertname="OttlaMemoryShort", kind="memory_short"}', value: 1}
           - {labels: '{alertname="OttlaFilesReplaced", kind="files_replaced"}', value: 1}
           - {labels: '{alertname="OttlaTooManyProducers", kind="too_many_producers"}', value: 1}
+          - {labels: '{alertname="OttlaTooManyIdleGroups", kind="too_many_idle_groups"}', value: 1}
           - {labels: '{alertname="OttlaRequestsRefused", kind="requests_refused"}', value: 1}
           - {labels: '{alertname="OttlaInternalTopicMissing", kind="internal_topic_missing"}', value: 1}
           - {labels: '{alertname="OttlaArchiveBehind", kind="archive_behind"}', value: 1}

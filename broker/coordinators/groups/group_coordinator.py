@@ -17,15 +17,20 @@ loop.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import random
 import uuid
-from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
+from functools import partial
+from itertools import batched
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from broker.control.metadata_cache import MetadataDelta
+from broker.coordinators.groups.idle_groups import UnusedGroups, choose_deletions, limit_problems
 from broker.coordinators.groups.kind import KindSpecificRequest, TopicsView
-from broker.coordinators.groups.machine import GroupStateMachine
+from broker.coordinators.groups.machine import GROUPS_PER_TURN, GroupStateMachine
+from broker.coordinators.groups.offsets import forget_topics
 from broker.coordinators.groups.records import KEY_PREFIXES_KEEPING_OLD_VALUES
 from broker.coordinators.groups.refusals import MachineRequestHandler, with_leadership_proof
 from broker.coordinators.groups.requests import (
@@ -52,17 +57,22 @@ from broker.coordinators.runtime.runtime import CoordinatorRuntime
 from broker.coordinators.runtime.shard import ShardLimits
 from broker.coordinators.runtime.topic_settings import MetadataSource, record_bytes_max
 from broker.replication.interfaces import LeadershipChange, TransactionMarker
+from controller.metadata.rules import finalized_level
 from controller.metadata.state import GROUP, PartitionMetadata, TopicMetadata
 from ottla.core.clock import Clock
 from ottla.core.configs.broker_configs import ASSIGNMENT_INTERVAL_CONFIGS
 from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.health.problems import Problem
 from ottla.core.identifiers import NIL_UUID, Uuid
 from ottla.protocol.extensions.deleted_topics import is_deleted_name
 from storage.process.memory import budget
-from storage.process.slicing import paced
+from storage.process.slicing import Work, paced
 
 if TYPE_CHECKING:
     from broker.coordinators.groups.mirrored_offsets import MirroredOffsetUpdate
+
+OFFSET_USE_LEVEL: Final = 33
+"""The metadata.version from which a committed offset stores how long its group has used it."""
 
 
 class Replicas(Protocol):
@@ -133,7 +143,7 @@ class GroupCoordinator:
         )
         self._node_id = -1 if node_id is None else node_id
         self._router = ShardRouter(self.topic, self.runtime, node_id)
-        self._unknown_topic_ids: set[Uuid] = set()
+        self._unknown_topics: set[tuple[str, Uuid]] = set()
         self._view: TopicsView | None = None
         self._view_version = 0
         self._name_history: list[str] = []
@@ -150,6 +160,7 @@ class GroupCoordinator:
             self.topics_view,
             self._group_configs,
             lambda: bool(self._metadata.state.mirrored_topics),
+            lambda: finalized_level(self._metadata.state) >= OFFSET_USE_LEVEL,
         )
 
     async def run(self) -> None:
@@ -528,6 +539,7 @@ class GroupCoordinator:
         while True:
             await asyncio.sleep(self._settings.offsets_retention_check_interval_ms / 1000)
             self.drop_offsets_of_unknown_topics()
+            await self.delete_idle_groups()
 
     def drop_offsets_of_unknown_topics(self) -> None:
         """Drop the offsets of topics whose deletion was missed during a change of coordinator.
@@ -536,20 +548,61 @@ class GroupCoordinator:
         apart. One call is not enough: the former coordinator may have stored offsets for a new
         topic that is not yet in this broker's metadata.
         """
-        unknown_last_time, self._unknown_topic_ids = self._unknown_topic_ids, set()
+        unknown_last_time, self._unknown_topics = self._unknown_topics, set()
 
         def forget(machine: GroupStateMachine, turn: DecisionEffects[Record]) -> None:
             unknown = {
-                topic_id: topic
-                for topic, topic_id in paced(machine.stored_topics())
-                if topic_id != NIL_UUID and not self._exists_or_can_be_undeleted(topic_id)
+                topic for topic in paced(machine.stored_topics()) if self._is_unknown(*topic)
             }
-            self._unknown_topic_ids.update(unknown)
-            if vanished := {i: name for i, name in unknown.items() if i in unknown_last_time}:
-                machine.forget_topics(vanished, turn, just_now=False)
+            self._unknown_topics |= unknown
+            vanished = sorted(unknown & unknown_last_time)
+            if by_id := {topic_id: name for name, topic_id in vanished if topic_id != NIL_UUID}:
+                machine.forget_topics(by_id, turn, just_now=False)
+            for name, topic_id in vanished:
+                if topic_id == NIL_UUID:
+                    forget_topics(
+                        machine.offsets, machine.pending, {NIL_UUID: name}, turn, just_now=False
+                    )
 
         for index in self.runtime.indexes:
             self.runtime.tell(index, forget)
+
+    def _is_unknown(self, name: str, topic_id: Uuid) -> bool:
+        """Whether a topic neither exists nor can be undeleted. Without an id, its name decides."""
+        if topic_id != NIL_UUID:
+            return not self._exists_or_can_be_undeleted(topic_id)
+        return (
+            self.topic_named(name) is None
+            and name not in self.topics_view().recoverable_deleted_topics.values()
+        )
+
+    # ---- abandoned groups
+
+    async def delete_idle_groups(self) -> None:
+        """Delete idle groups until their offsets are within the limit (idle_groups.py)."""
+        offsets_max = self._settings.idle_offsets_max
+        # After a failed write or a change of leader, the next check continues.
+        with contextlib.suppress(ProtocolError):
+            while chosen := await Work(partial(choose_deletions, self._unused(), offsets_max)):
+                for index, group_ids in chosen.items():
+                    for some_ids in batched(group_ids, GROUPS_PER_TURN, strict=False):
+                        await self._delete_if_idle(index, some_ids)
+
+    def _delete_if_idle(self, index: int, group_ids: Sequence[str]) -> asyncio.Future[None]:
+        return self.runtime.submit(
+            index, lambda m, ticket, turn: m.delete_idle_groups(group_ids, ticket, turn)
+        )
+
+    def problems(self) -> Iterator[Problem]:
+        """Yield a problem if the offsets of unused groups approach their limit."""
+        return limit_problems(self._unused().values(), self._settings.idle_offsets_max)
+
+    def _unused(self) -> dict[int, UnusedGroups]:
+        return {
+            index: machine.unused
+            for index in self.runtime.indexes
+            if (machine := self.runtime.active_state_machine(index)) is not None
+        }
 
 
 def _check_group_id(group_id: str, *, may_be_empty: bool = False) -> None:

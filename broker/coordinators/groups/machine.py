@@ -20,6 +20,7 @@ from broker.coordinators.groups import records
 from broker.coordinators.groups.all_kinds import EAGERLY_LOADED_KINDS, GroupKindClasses, all_kinds
 from broker.coordinators.groups.classic.group import ClassicGroup
 from broker.coordinators.groups.group import Group
+from broker.coordinators.groups.idle_groups import UnusedGroups
 from broker.coordinators.groups.kept_offsets import plan_offset_moves
 from broker.coordinators.groups.kind import (
     NO_TOPICS,
@@ -49,7 +50,7 @@ from broker.coordinators.groups.requests import (
     LeaveRequest,
     SyncRequest,
 )
-from broker.coordinators.groups.settings import GroupSettings
+from broker.coordinators.groups.settings import IDLE_LIMIT_SETTING, IDLE_MS, GroupSettings
 from broker.coordinators.groups.stored import (
     BackupRestoreMarker,
     GroupStateRecord,
@@ -103,11 +104,13 @@ class GroupStateMachine:
         "_move_state",
         "_requests",
         "_settings",
+        "_stores_use",
         "_sweep",
         "_waiting_requests",
         "groups",
         "offsets",
         "pending",
+        "unused",
     )
 
     def __init__(
@@ -116,15 +119,18 @@ class GroupStateMachine:
         topics: Callable[[], TopicsView] = lambda: NO_TOPICS,
         configs: Callable[[str], Mapping[str, str]] = lambda group_id: {},
         has_mirrors: Callable[[], bool] = lambda: False,
+        stores_use: Callable[[], bool] = lambda: False,
     ) -> None:
         """Create an empty state.
 
         `topics` returns the current topics, and `configs` the current settings of a group.
-        `has_mirrors` returns whether any topic is mirrored from another cluster.
+        `has_mirrors` returns whether any topic is mirrored from another cluster. `stores_use`
+        returns whether the cluster's metadata.version allows `CommittedOffset.used_ms`.
         """
         self.offsets = offsets = OffsetStore()
         # The offsets of transactions that are still open.
         self.pending = pending = PendingTransactionalOffsets()
+        self.unused = UnusedGroups()
         self._context = GroupContext(
             settings, topics, configs, lambda i: offsets.has(i) or bool(pending.of_group(i))
         )
@@ -143,6 +149,7 @@ class GroupStateMachine:
         rebalance.
         """
         self._has_mirrors = has_mirrors
+        self._stores_use = stores_use
         self._mirrored: MirroredOffsets | None = None
         self._is_live = False
         self._is_restored = False
@@ -168,6 +175,7 @@ class GroupStateMachine:
 
     @no_pauses
     def replay(self, record: Record, producer_id: int | None = None) -> None:
+        self.unused.forget(record.group_id)
         if isinstance(record, OffsetRecord):
             if producer_id is None:
                 self.offsets.replay(record)
@@ -215,6 +223,12 @@ class GroupStateMachine:
             self._kinds[group.kind].restore(group, moment.now_ms)
             self._context.wake(group)
         self._sweep.start(moment.now_ms)
+        # Without this, idle groups would be in the metrics, and fire alerts, until the first sweep.
+        if not self._is_restored:
+            mirrored_topics = self._context.topics().mirror_period_by_topic
+            for group_id in paced(self.offsets.group_ids):
+                if (with_offsets := self._find_for_retention(group_id)) is not None:
+                    self._check_use(with_offsets, mirrored_topics, moment)
         moves = plan_offset_moves(self.offsets, self.pending, self._context.topics())
         if moves.records or moves.is_waiting:
             self._move_state = _OffsetMoveState.MISSED
@@ -324,7 +338,9 @@ class GroupStateMachine:
         self._check_offsets_ready()
         group = self._find(request.group_id)
         check_offset_commit(group, request, turn.moment.now_ms, is_transactional=is_transactional)
-        codes = append_offsets(request, turn, self._settings)
+        codes = append_offsets(
+            request, self.offsets, turn, self._settings, stores_use=self._stores_use()
+        )
         if self._has_mirrors():
             self.mirrored.stamp_commits_with_mirror_period(turn)
         return codes
@@ -570,17 +586,50 @@ class GroupStateMachine:
         checked_count = 0
         now_ms = turn.moment.now_ms
         for group_id in self._sweep.part(self._group_ids, GROUPS_PER_TURN, now_ms):
-            group = self._find(group_id)
-            if group is None or self.pending.of_group(group_id):
-                continue  # the group is gone, or a transaction uses it
-            # If a mirror has stopped reporting on a topic, `renew` keeps that topic's offsets from
-            # expiring, and returns the topic's name.
-            protected_topics = self.mirrored.renew(group_id, turn) if self._has_mirrors() else ()
+            if (group := self._find_for_retention(group_id)) is None:
+                continue
+            spared = self._renew_mirrored_offsets(group_id, turn)
+            self._check_use(group, spared, turn.moment)
             checked_count += expire_offsets_and_group(
-                group, self.offsets, turn, self._settings, protected_topics
+                group, self.offsets, turn, self._settings.offsets_retention_ms, spared
             )
             if checked_count > OFFSETS_PER_DEADLINE_CALL:
                 break
+
+    def delete_idle_groups(
+        self, group_ids: Sequence[str], ticket: RequestTicket, turn: DecisionEffects[Record]
+    ) -> None:
+        """Delete groups that idle_groups.py has chosen, unless they have been used since."""
+        for group_id in paced(group_ids):
+            if (group := self._find_for_retention(group_id)) is not None:
+                spared = self._renew_mirrored_offsets(group_id, turn)
+                self._check_use(group, spared, turn.moment)
+                if (unused := self.unused.by_id.get(group_id)) is not None and unused.is_idle:
+                    turn.note(
+                        f"group {group_id} loses {unused.offset_count} offsets: it has been idle "
+                        f"for seven days, and idle groups exceed {IDLE_LIMIT_SETTING}"
+                    )
+                    expire_offsets_and_group(group, self.offsets, turn, IDLE_MS, spared)
+            self.unused.forget(group_id)
+        turn.respond(ticket, None)
+
+    def _find_for_retention(self, group_id: str) -> Group | None:
+        """Return a group, or None if it is gone or an open transaction uses it."""
+        return None if self.pending.of_group(group_id) else self._find(group_id)
+
+    def _renew_mirrored_offsets(
+        self, group_id: str, turn: DecisionEffects[Record]
+    ) -> Container[str]:
+        """Renew a group's offsets in the topics on which a mirror has stopped reporting.
+
+        Returns the names of those topics, whose offsets must be kept.
+        """
+        return self.mirrored.renew(group_id, turn) if self._has_mirrors() else ()
+
+    def _check_use(self, group: Group, spared: Container[str], moment: DecisionTime) -> None:
+        """Note whether a group is unused. With a retention, such a group expires instead."""
+        if self._settings.offsets_retention_ms is None:
+            self.unused.check(group, self.offsets, spared, moment.expiry_timestamp_ms)
 
     def _group_ids(self) -> list[str]:
         return [*self.groups, *(i for i in self.offsets.group_ids if i not in self.groups)]

@@ -8,11 +8,11 @@ client commits a different offset during that time, the offset is stored with th
 link does not overwrite it. Reversing a link begins a new period, so the link then overwrites the
 commits of earlier periods. The clocks of the two clusters are never compared.
 
-To *renew* an offset is to write it again with the current time, so that it does not expire. The
-link renews the offsets that still exist in the source, and the other offsets expire as usual. The
-link regularly *confirms* that it has copied all offsets of a topic. If the confirmations stop, the
-source may be down and a failover may follow, so the retention check renews all offsets of the
-topic.
+To *renew* an offset is to write it again with the current time, so that it neither expires nor
+becomes idle (idle_groups.py). The link renews the offsets that still exist in the source, and the
+other offsets age as usual. The link regularly *confirms* that it has copied all offsets of a topic.
+If the confirmations stop, the source may be down and a failover may follow, so the retention check
+renews all offsets of the topic.
 """
 
 from __future__ import annotations
@@ -25,6 +25,7 @@ from broker.coordinators.groups.group import Group
 from broker.coordinators.groups.kind import GroupContext
 from broker.coordinators.groups.offsets import OffsetStore
 from broker.coordinators.groups.pending import PendingTransactionalOffsets
+from broker.coordinators.groups.settings import IDLE_MS
 from broker.coordinators.groups.stored import CommittedOffset, OffsetRecord, Record
 from broker.coordinators.runtime.machine import DecisionEffects
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -62,9 +63,8 @@ class MirroredOffsets:
         self._store = store
         self._pending = pending
         self._topics = surroundings.topics
-        self._renewal_ms = (
-            surroundings.settings.offsets_retention_ms // RENEWALS_PER_RETENTION_PERIOD
-        )
+        retention_ms = surroundings.settings.offsets_retention_ms or IDLE_MS
+        self._renewal_ms = retention_ms // RENEWALS_PER_RETENTION_PERIOD
         self._confirmed: dict[str, int] = {}
         """The wall time at which the link had copied all offsets of each topic."""
 
@@ -132,6 +132,7 @@ class MirroredOffsets:
             marked = replace(
                 record.committed,
                 mirror_period=period,
+                used_ms=None,
                 expire_timestamp_ms=None,
                 topic_id=view.topics[record.topic][0],
             )

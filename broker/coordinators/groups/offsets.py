@@ -1,8 +1,10 @@
 """Stores, checks and expires the committed offsets of one partition of __consumer_offsets.
 
-Expiry follows KIP-211. Functions that change offsets append records to a *turn*, which collects the
-effects of one request or deadline; the runtime then writes the records and calls `replay`. A
-*pending* offset belongs to a transaction that is still open.
+By default, offsets do not expire.
+
+With a retention, expiry follows KIP-211. Functions that change offsets append records to a *turn*,
+which collects the effects of one request or deadline; the runtime then writes the records and calls
+`replay`. A *pending* offset belongs to a transaction that is still open.
 
 `pause` and `paced` let the event loop run during long loops.
 """
@@ -35,7 +37,7 @@ _OFFSET_METADATA_LENGTH_MAX = RECORD_STRING_BYTES_MAX // 4
 
 
 class OffsetStore:
-    """Maps group → topic → partition → offset. Only `replay` changes it."""
+    """Maps group → topic → partition → offset. Only `replay` changes the offsets."""
 
     __slots__ = (
         "_group_ids_by_topic",
@@ -43,6 +45,7 @@ class OffsetStore:
         "change_counts",
         "count",
         "first_commits_ms",
+        "idle_topics",
         "pair_count",
         "repeated_commits_ms",
     )
@@ -54,13 +57,17 @@ class OffsetStore:
         """For each group with offsets, a number that grows whenever one of them changes."""
         self.count = 0
         self.pair_count = 0
-        """The number of (group, topic) pairs that have offsets."""
+        """The number of (group, topic) pairs that have offsets and are not in `idle_topics`."""
+        self.idle_topics: dict[str, tuple[str, ...]] = {}
+        """The topics that each group has not used for seven days. Lag reports leave them out."""
         self.repeated_commits_ms: dict[str, int] = {}
         """For each group that has replaced an offset, when it last did so. The latest is last."""
         self.first_commits_ms: dict[str, int] = {}
         """For each other group, the time of its first commit. The latest is last."""
 
     def replay(self, record: OffsetRecord) -> None:
+        if record.topic in (idle := self.idle_topics.get(record.group_id, ())):
+            self.set_idle_topics(record.group_id, tuple(t for t in idle if t != record.topic))
         if record.committed is not None:
             group_id, commit_ms = record.group_id, record.committed.commit_timestamp_ms
             if (topics := self._groups.get(group_id)) is None:
@@ -95,6 +102,15 @@ class OffsetStore:
             if not topics:
                 del self._groups[record.group_id], self.change_counts[record.group_id]
                 self._forget_commit_time(record.group_id)
+
+    def set_idle_topics(self, group_id: str, topics: tuple[str, ...]) -> None:
+        """Replace a group's idle topics. The group must have offsets in each of them."""
+        self.pair_count += len(self.idle_topics.pop(group_id, ())) - len(topics)
+        if topics:
+            self.idle_topics[group_id] = topics
+
+    def has_only_idle_topics(self, group_id: str) -> bool:
+        return len(self.idle_topics.get(group_id, ())) == len(self.of_group(group_id))
 
     def _forget_commit_time(self, group_id: str) -> None:
         self.first_commits_ms.pop(group_id, None)
@@ -132,21 +148,32 @@ class OffsetStore:
 
 
 def append_offsets(
-    request: CommitRequest, turn: DecisionEffects[Record], settings: GroupSettings
+    request: CommitRequest,
+    store: OffsetStore,
+    turn: DecisionEffects[Record],
+    settings: GroupSettings,
+    *,
+    stores_use: bool,
 ) -> list[ErrorCode]:
     """Append the offsets of a commit that `check_offset_commit` has allowed.
 
-    Returns a code for each offset, in order: NONE or OFFSET_METADATA_TOO_LARGE."""
+    With `stores_use`, the offsets include `used_ms`. Returns a code for each offset, in order: NONE
+    or OFFSET_METADATA_TOO_LARGE."""
     timestamp_ms = turn.moment.timestamp_ms
     expire_ms = None
     if request.retention_ms is not None:
         expire_ms = min(timestamp_ms + request.retention_ms, _TIMESTAMP_MAX)
     length_max = min(settings.offset_metadata_max_bytes, _OFFSET_METADATA_LENGTH_MAX)
+    stored = store.of_group(request.group_id)
     codes = []
     for offset in paced(request.offsets):
         if len(offset.metadata) > length_max:
             codes.append(ErrorCode.OFFSET_METADATA_TOO_LARGE)
             continue
+        used_ms = None
+        if stores_use and expire_ms is None and offset.topic_id != NIL_UUID:
+            old = stored.get(offset.topic, {}).get(offset.partition)
+            used_ms = 0 if old is None else max(0, timestamp_ms - old.first_commit_timestamp_ms)
         committed = CommittedOffset(
             offset=offset.offset,
             # The only record format with an expiry time has no leader epoch and no topic id.
@@ -155,6 +182,7 @@ def append_offsets(
             commit_timestamp_ms=timestamp_ms,
             expire_timestamp_ms=expire_ms,
             topic_id=offset.topic_id if expire_ms is None else NIL_UUID,
+            used_ms=used_ms,
         )
         turn.records.append(
             OffsetRecord(request.group_id, offset.topic, offset.partition, committed)
@@ -300,61 +328,61 @@ def check_offset_commit(
         raise
 
 
+def expirable_topics(
+    group: Group, store: OffsetStore, spared: Container[str]
+) -> Iterator[tuple[str, Mapping[int, CommittedOffset]]]:
+    """Yield each topic in which the group's offsets may expire, with those offsets.
+
+        group empty, or only offsets    all topics
+        stable, protocol "consumer"     the topics to which no member subscribes
+        consumer group (KIP-848)        the topics to which no member subscribes
+        streams group (KIP-1071)        the topics that its topology does not read
+        other states                    none
+        groups named `ottla-dlt.*`      none, or finished dead letters would wait again
+
+    Topics that can be undeleted are left out (kept_offsets.py), and so are the `spared` topics,
+    which are mirrored (mirrored_offsets.py). A share group has no offsets here.
+    """
+    in_use = None if group.group_id.startswith(RETRY_GROUP_PREFIX) else group.topics_in_use()
+    if in_use is None:
+        return
+    for topic, partitions in paced(store.of_group(group.group_id).items()):
+        if topic not in in_use and topic not in spared and not is_deleted_name(topic):
+            yield topic, partitions
+
+
+def unused_since_ms(committed: CommittedOffset, group: Group) -> int:
+    """Return the later of two wall times: the commit, and when the group became empty."""
+    return max(committed.commit_timestamp_ms, group.empty_since_ms or 0)
+
+
 def expire_offsets_and_group(
     group: Group,
     store: OffsetStore,
     turn: DecisionEffects[Record],
-    settings: GroupSettings,
-    spared: Container[str] = (),
+    retention_ms: int | None,
+    spared: Container[str],
 ) -> int:
-    """Append tombstones for a group's expired offsets. Returns the number of offsets checked.
+    """Append tombstones for a group's expired offsets. Returns the number of the group's offsets.
 
-    The table shows when an offset expires.
+    An offset in `expirable_topics` expires `retention_ms` after `unused_since_ms`, or never if that
+    is None. A commit with its own retention time (OffsetCommit up to version 4) expires after that
+    time instead. An empty group without offsets is deleted at the same time.
 
-        group empty                     offsets.retention.minutes after both that and the commit
-        no group, only offsets          offsets.retention.minutes after the commit
-        stable, protocol "consumer"     the same, for topics to which no member subscribes
-        consumer group (KIP-848)        the same, for topics to which no member subscribes
-        streams group (KIP-1071)        the same, for topics that its topology does not read
-        share group (KIP-932)           never expires
-        groups named `ottla-dlt.*`      nothing expires, or finished dead letters would wait again
-        topics that can be undeleted    nothing expires (kept_offsets.py)
-        `spared` topics                 nothing expires (mirrored_offsets.py)
-        other states                    nothing expires
-        commits with a retention time   after that time (OffsetCommit up to version 4)
-
-    An empty group without offsets is deleted at the same time. All times are wall times, since they
-    are compared with times that other brokers have stored.
-
-    "After both that and the commit" counts from the later of two times: when the group became
-    empty, and when the offset was committed. `spared` contains the names of mirrored topics whose
-    offsets must be kept.
+    All times are wall times, since they are compared with times that other brokers have stored.
     """
-    group_id = group.group_id
-    in_use = None if group_id.startswith(RETRY_GROUP_PREFIX) else group.topics_in_use()
-    checked_count = kept_count = 0
-    for topic, partitions in store.of_group(group_id).items():
+    group_id, timestamp_ms = group.group_id, turn.moment.expiry_timestamp_ms
+    expired_count = 0
+    for topic, partitions in expirable_topics(group, store, spared):
         for partition, committed in paced(partitions.items()):
-            checked_count += 1
-            is_used = in_use is None or topic in in_use or topic in spared or is_deleted_name(topic)
-            if not is_used and _is_expired(
-                committed, group, turn.moment.expiry_timestamp_ms, settings
-            ):
+            expiry_ms = committed.expire_timestamp_ms
+            if expiry_ms is None and retention_ms is not None:
+                expiry_ms = unused_since_ms(committed, group) + retention_ms
+            if expiry_ms is not None and timestamp_ms >= expiry_ms:
                 turn.append(OffsetRecord(group_id, topic, partition, None))
-            else:
-                kept_count += 1
-    if group.is_unused and not kept_count:
+                expired_count += 1
+    offset_count = sum(map(len, store.of_group(group_id).values()))
+    if group.is_unused and expired_count == offset_count:
         turn.records += group.tombstones()
         turn.note(f"group {group_id} is deleted: it is empty and has no offsets")
-    return checked_count
-
-
-def _is_expired(
-    committed: CommittedOffset, group: Group, timestamp_ms: int, settings: GroupSettings
-) -> bool:
-    if committed.expire_timestamp_ms is not None:
-        return timestamp_ms >= committed.expire_timestamp_ms
-    since_ms = committed.commit_timestamp_ms
-    if group.empty_since_ms is not None:
-        since_ms = max(since_ms, group.empty_since_ms)
-    return timestamp_ms - since_ms >= settings.offsets_retention_ms
+    return offset_count

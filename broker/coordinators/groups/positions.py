@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping
 from heapq import merge
-from itertools import repeat
+from itertools import filterfalse, repeat
 from operator import itemgetter
 from typing import NamedTuple
 
@@ -70,6 +70,9 @@ def group_topics(groups: GroupCoordinator, timestamp_ms: int) -> Iterator[GroupT
     4. The other groups that have replaced an offset, the latest first. Their consumers may be down.
     5. Groups that have only committed once, the latest first.
 
+    A topic that its group has not used for seven days is left out, so that abandoned groups fire no
+    alerts.
+
     In between, this yields None at points where the caller may let the event loop run. The groups
     may change meanwhile. A caller that stops early does not pay for the remaining offsets.
     """
@@ -80,7 +83,10 @@ def group_topics(groups: GroupCoordinator, timestamp_ms: int) -> Iterator[GroupT
     def topics_of(
         group_id: str, store: OffsetStore, owned: Mapping[str, Collection[int]], *, is_active: bool
     ) -> Iterator[GroupTopic]:
+        idle_topics = store.idle_topics.get(group_id, ())
         for name, indexes in owned.items():
+            if name in idle_topics and not indexes:
+                continue
             if (topic := groups.topic_named(name)) is not None:
                 committed = store.of_group(group_id).get(name, {})
                 change_count = store.change_counts.get(group_id, 0)
@@ -112,9 +118,11 @@ def group_topics(groups: GroupCoordinator, timestamp_ms: int) -> Iterator[GroupT
         for machine in machines:
             store = machine.offsets
             times = store.repeated_commits_ms if is_repeated else store.first_commits_ms
-            latest_first.append(
-                zip([*reversed(times.values())], [*reversed(times)], repeat(store), strict=False)
-            )
+            group_ids = [*reversed(times)]
+            if store.idle_topics:
+                group_ids = [*filterfalse(store.has_only_idle_topics, group_ids)]
+            commits_ms = [*map(times.__getitem__, group_ids)]
+            latest_first.append(zip(commits_ms, group_ids, repeat(store), strict=False))
             yield None
         for commit_ms, group_id, store in merge(*latest_first, key=itemgetter(0), reverse=True):
             if is_active and (not is_repeated or timestamp_ms - commit_ms > ACTIVE_MS):

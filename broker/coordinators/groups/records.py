@@ -4,10 +4,11 @@
     value   version int16 | body      null is a tombstone
 
 This module encodes the committed offsets. Values are written in version 1 if they have an expiry
-time, in version 4 if they have a topic id, and otherwise in version 3, as in Kafka 4.3. Ottla adds
-one field. If a client commits an offset while the topic is mirrored from another cluster, the value
-stores the *mirror period*, a number that identifies that stretch of mirroring. It is a second
-tagged field of version 4, which other readers skip.
+time, in version 4 if they have a topic id, and otherwise in version 3, as in Kafka 4.3. Ottla may
+add a second tagged field to version 4, which other readers skip. It is one of these:
+
+    10,000  mirror period int64   identifies the stretch of mirroring in which a client committed
+    10,001  used_ms int64         the time since the group's first commit in the partition
 """
 
 from __future__ import annotations
@@ -38,10 +39,11 @@ _VALUE_HEADER_STRUCT: Final = Struct(">hqiB")
 _INT64_STRUCT: Final = Struct(">q")
 _TOPIC_ID_TAG_PREFIX: Final = b"\1\0\x10"
 """The start of the tagged fields: one field, with number 0 and 16 bytes."""
-_MIRROR_TAGS_STRUCT: Final = Struct(">3s16s3sq")
+_TWO_TAGS_STRUCT: Final = Struct(">3s16s3sq")
 _FIRST_OF_TWO_TAGS: Final = b"\2\0\x10"
 _MIRROR_PERIOD_TAG_PREFIX: Final = b"\x90\x4e\x08"
 """The start of the period's tagged field: number 10,000, far above Kafka's, with 8 bytes."""
+_USED_TAG_PREFIX: Final = b"\x91\x4e\x08"
 KEY_PREFIXES_KEEPING_OLD_VALUES: Final = (VERSION_STRUCT.pack(8),)
 """The key prefix of consumers' current assignments.
 
@@ -137,17 +139,23 @@ def _decode_offset_fast(data: bytes) -> CommittedOffset | None:
     if version != _OFFSET_VALUE_WITH_TOPIC_ID or not 0 < size < 128:
         return None
     # The header has 15 bytes, and `size` is the length of the metadata plus 1. After the metadata,
-    # 27 bytes follow: the timestamp (8), the tag (3) and the topic id (16).
+    # 27 bytes follow: the timestamp (8), the tag (3) and the topic id (16). `used_ms` adds 11.
     end = 14 + size
-    if len(data) != end + 27 or data[end + 8 : end + 11] != _TOPIC_ID_TAG_PREFIX:
+    used_ms = None
+    if len(data) == end + 8 + _TWO_TAGS_STRUCT.size:
+        first_tag, _, second_tag, used_ms = _TWO_TAGS_STRUCT.unpack_from(data, end + 8)
+        if first_tag != _FIRST_OF_TWO_TAGS or second_tag != _USED_TAG_PREFIX:
+            return None
+    elif len(data) != end + 27 or data[end + 8 : end + 11] != _TOPIC_ID_TAG_PREFIX:
         return None
     try:
         metadata = str(data[15:end], "utf-8")
     except UnicodeDecodeError:
         return None
     timestamp_ms = _INT64_STRUCT.unpack_from(data, end)[0]
+    topic_id = Uuid(data[end + 11 : end + 27])
     return CommittedOffset(
-        offset, leader_epoch, metadata, timestamp_ms, None, Uuid(data[end + 11 :])
+        offset, leader_epoch, metadata, timestamp_ms, None, topic_id, None, used_ms
     )
 
 
@@ -167,14 +175,25 @@ def _encode_offset(committed: CommittedOffset) -> bytes:
     The format of `_decode_offset_fast` has a fast path, because consumers commit all the time.
     """
     metadata = committed.metadata.encode()
-    is_plain = committed.expire_timestamp_ms is None and committed.mirror_period is None
+    is_plain = committed.expire_timestamp_ms is None
     if not is_plain or committed.topic_id == NIL_UUID or len(metadata) >= 127:
         return _encode_offset_slow(committed)
     start = _VALUE_HEADER_STRUCT.pack(
         _OFFSET_VALUE_WITH_TOPIC_ID, committed.offset, committed.leader_epoch, len(metadata) + 1
     )
     timestamp = _INT64_STRUCT.pack(committed.commit_timestamp_ms)
-    return start + metadata + timestamp + _TOPIC_ID_TAG_PREFIX + committed.topic_id
+    return start + metadata + timestamp + _encode_tags(committed)
+
+
+def _encode_tags(committed: CommittedOffset) -> bytes:
+    """Encode the tagged fields of a value of version 4."""
+    if committed.mirror_period is not None:
+        tag, number = _MIRROR_PERIOD_TAG_PREFIX, committed.mirror_period
+    elif committed.used_ms is not None:
+        tag, number = _USED_TAG_PREFIX, committed.used_ms
+    else:
+        return _TOPIC_ID_TAG_PREFIX + committed.topic_id
+    return _TWO_TAGS_STRUCT.pack(_FIRST_OF_TWO_TAGS, committed.topic_id, tag, number)
 
 
 def _encode_offset_slow(committed: CommittedOffset) -> bytes:
@@ -192,18 +211,17 @@ def _encode_offset_slow(committed: CommittedOffset) -> bytes:
         value.expire_timestamp = committed.expire_timestamp_ms
         version = _OFFSET_VALUE_WITH_EXPIRY
     data = VERSION_STRUCT.pack(version) + value.encode(version)
-    if committed.mirror_period is None or version != _OFFSET_VALUE_WITH_TOPIC_ID:
+    if version != _OFFSET_VALUE_WITH_TOPIC_ID:
         return data
-    return data.removesuffix(_TOPIC_ID_TAG_PREFIX + committed.topic_id) + _MIRROR_TAGS_STRUCT.pack(
-        _FIRST_OF_TWO_TAGS, committed.topic_id, _MIRROR_PERIOD_TAG_PREFIX, committed.mirror_period
-    )
+    return data.removesuffix(_TOPIC_ID_TAG_PREFIX + committed.topic_id) + _encode_tags(committed)
 
 
 def _decode_offset(data: bytes) -> CommittedOffset:
     value = OffsetCommitValue.decode(data, read_version(data), 2)
-    has_period = value.topic_id != NIL_UUID and data[
-        -_MIRROR_TAGS_STRUCT.size : -_INT64_STRUCT.size
-    ] == (_FIRST_OF_TWO_TAGS + value.topic_id + _MIRROR_PERIOD_TAG_PREFIX)
+    tag = number = None
+    tags = data[-_TWO_TAGS_STRUCT.size :]
+    if value.topic_id != NIL_UUID and tags[:19] == _FIRST_OF_TWO_TAGS + value.topic_id:
+        _, _, tag, number = _TWO_TAGS_STRUCT.unpack(tags)
     return CommittedOffset(
         offset=value.offset,
         leader_epoch=value.leader_epoch,
@@ -211,5 +229,6 @@ def _decode_offset(data: bytes) -> CommittedOffset:
         commit_timestamp_ms=value.commit_timestamp,
         expire_timestamp_ms=None if value.expire_timestamp == -1 else value.expire_timestamp,
         topic_id=value.topic_id,
-        mirror_period=_INT64_STRUCT.unpack(data[-_INT64_STRUCT.size :])[0] if has_period else None,
+        mirror_period=number if tag == _MIRROR_PERIOD_TAG_PREFIX else None,
+        used_ms=number if tag == _USED_TAG_PREFIX else None,
     )

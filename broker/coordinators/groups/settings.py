@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
+from typing import Final
 
 from broker.coordinators.groups.streams_settings import StreamsSettings
 from ottla.core.configs.broker_configs import ASSIGNMENT_INTERVAL_CONFIGS
@@ -17,6 +18,10 @@ from ottla.core.configs.group_configs import (
     SHARE_SESSION_TIMEOUT_MS,
 )
 from storage.process.setting_fields import run_time_setting, setting
+
+IDLE_LIMIT_SETTING: Final = "ottla.offsets.idle.max.entries"
+IDLE_MS: Final = 7 * 86_400_000
+"""A group is idle after this time without a member or a commit. It is Kafka's default retention."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -197,10 +202,19 @@ class GroupSettings(StreamsSettings):
     share_assignor: str = setting(
         "group.share.assignors", "simple", "The assignor of share groups.", choices=("simple",)
     )
-    offsets_retention_minutes: int = setting(
+    offsets_retention_minutes: int | None = setting(
         "offsets.retention.minutes",
-        10_080,
-        "How long committed offsets are kept after their group has lost its last member.",
+        None,
+        "How long committed offsets are kept after their group has lost its last member. If it is "
+        f"not set, they are kept as long as their topic, up to {IDLE_LIMIT_SETTING}.",
+        minimum=1,
+    )
+    idle_offsets_max: int = setting(
+        IDLE_LIMIT_SETTING,
+        100_000,
+        "The most offsets that a broker keeps for groups that have had no member and no commit for "
+        "seven days. Above it, the groups that were used most briefly are deleted. It has no "
+        "effect if offsets.retention.minutes is set.",
         minimum=1,
     )
     offsets_retention_check_interval_ms: int = setting(
@@ -283,8 +297,10 @@ class GroupSettings(StreamsSettings):
         return protocol in map(str.lower, self.protocols)
 
     @property
-    def offsets_retention_ms(self) -> int:
-        return self.offsets_retention_minutes * 60_000
+    def offsets_retention_ms(self) -> int | None:
+        """The retention of offsets, or None if they do not expire."""
+        minutes = self.offsets_retention_minutes
+        return None if minutes is None else minutes * 60_000
 
     @property
     def may_upgrade(self) -> bool:

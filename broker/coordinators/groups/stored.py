@@ -13,6 +13,8 @@ from ottla.core.identifiers import NIL_UUID, Uuid
 
 RECORD_STRING_BYTES_MAX = 32_767
 """The limit for any string in a key or value, whose formats store the length as int16."""
+UNKNOWN_USE_MS = 86_400_000
+"""The assumed `used_ms` of an offset that lacks it: longer than a throwaway group is used."""
 
 
 class Record:
@@ -51,6 +53,17 @@ class CommittedOffset:
 
     The number identifies that period of mirroring (see mirrored_offsets.py).
     """
+    used_ms: int | None = None
+    """The time from the group's first commit in this partition until this one.
+
+    It is None for commits below metadata.version 33, and for offsets that came from Apache Kafka or
+    through a mirror. It is a duration, so a restore that renews the commit time preserves it.
+    """
+
+    @property
+    def first_commit_timestamp_ms(self) -> int:
+        """The estimated wall time of the group's first commit in this partition."""
+        return self.commit_timestamp_ms - (UNKNOWN_USE_MS if self.used_ms is None else self.used_ms)
 
 
 @dataclass(frozen=True, slots=True)

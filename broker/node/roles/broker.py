@@ -174,6 +174,7 @@ class BrokerRole:
             self._parts.readiness.add_problem_source(part.problems)
         self._parts.readiness.add_problem_source(self._mounts.problems)
         self._parts.readiness.add_problem_source(broker.dead_letters.problems)
+        self._parts.readiness.add_problem_source(broker.groups.problems)
         for coordinator in (broker.groups, broker.transactions, broker.share_coordinator):
             self._parts.readiness.add_problem_source(coordinator.topic.problems)
         self._parts.has_controller = lambda: (

@@ -57,6 +57,7 @@ async def expire(
         await _expire_share_locks(broker)
         await wait_for_txn_markers(broker)
         await wait_until_coordinator_idle(groups, broker)
+        await broker.groups.delete_idle_groups()
         if node.parts.settings.node_id == node_ids[0]:
             await _remove_expired_tokens(broker)
 

@@ -55,6 +55,16 @@ def every_record_has_a_new_producer(site):
     send_with_new_producer(site, TOPIC, None, b"new")
 
 
+@case("too_many_idle_groups", local=True, settings={"ottla.offsets.idle.max.entries": 1}, **ALONE)
+def a_group_is_abandoned(site):
+    with site.admin() as admin:
+        admin.set_offsets("abandoned", {(TOPIC, 0): 0})
+    site.cluster.advance(days=2)
+    site.on(
+        Action.CHANGE_CLIENTS, lambda _: site.ottla("group", "delete", "abandoned", "--execute")
+    )
+
+
 @case("compaction_waits", brokers=4, local=True)
 def tombstones_wait_for_a_broker_that_is_down(site):
     settings = {"cleanup.policy": "compact", "segment.ms": "3600000"}

@@ -29,6 +29,8 @@ from tests.support.shares.confluent_share_worker import work, worker
 from tests.support.shares.queue_commands import Queue
 from tests.support.waiting import wait_until
 
+WEEKLY_OFFSETS = {"offsets.retention.minutes": 7 * 24 * 60}
+
 pytestmark = pytest.mark.default_leases
 
 DAY_MS = 86_400_000
@@ -83,13 +85,11 @@ def test_compaction_waits_for_its_lag(cluster: Cluster) -> None:
     assert first_record(cluster, topic).value() == b"new"
 
 
-def test_offsets_expire(cluster: Cluster, admin: Admin) -> None:
+def test_offsets_do_not_expire_by_default(cluster: Cluster, admin: Admin) -> None:
     offsets = {(cluster.fresh_topic(), 0): 0}
     admin.set_offsets("readers", offsets)
-    cluster.advance(days=6)
+    cluster.advance(days=8)
     assert admin.committed_offsets("readers") == offsets
-    cluster.advance(days=2)
-    assert admin.committed_offsets("readers") == {}
 
 
 def test_a_transaction_times_out_and_then_its_producer_and_id_expire(
@@ -135,17 +135,19 @@ def test_sessions_of_all_kinds_expire_without_heartbeats(
         member.close()
 
 
-def test_one_call_expires_a_session_and_then_its_offsets(cluster: Cluster, admin: Admin) -> None:
-    topic = cluster.fresh_topic()
-    admin.set_offsets("classic", {(topic, 0): 0})
-    Member(cluster.bootstrap, "classic", topic).close()
-    cluster.advance(days=8)
-    assert admin.list_groups() == []
+@pytest.mark.parametrize("settings", [WEEKLY_OFFSETS, {"ottla.offsets.idle.max.entries": 1}])
+def test_one_call_expires_a_session_and_then_its_offsets(settings: dict[str, int]) -> None:
+    with Cluster(settings=settings) as cluster, Admin(cluster.bootstrap) as admin:
+        topic = cluster.fresh_topic()
+        admin.set_offsets("classic", {(topic, 0): 0, (cluster.fresh_topic(), 0): 0})
+        Member(cluster.bootstrap, "classic", topic).close()
+        cluster.advance(days=8)
+        assert admin.list_groups() == []
 
 
 @pytest.mark.parametrize("kind", ["classic", "consumer", "streams"])
 def test_offsets_outlive_a_stop_by_their_retention_also_after_a_restart(kind: str) -> None:
-    with Cluster() as cluster, Admin(cluster.bootstrap) as admin:
+    with Cluster(settings=WEEKLY_OFFSETS) as cluster, Admin(cluster.bootstrap) as admin:
         topic = cluster.fresh_topic()
         offsets = {(topic, 0): 0}
         admin.set_offsets(kind, offsets)

@@ -15,7 +15,7 @@ from broker.api.security.session import Session
 from broker.coordinators.groups.all_kinds import all_kinds
 from broker.coordinators.groups.consumer.requests import ConsumerHeartbeat
 from broker.coordinators.groups.requests import CommitRequest, OffsetToCommit, SyncRequest
-from broker.coordinators.groups.settings import GroupSettings
+from broker.coordinators.groups.settings import IDLE_MS, GroupSettings
 from broker.coordinators.runtime.internal_topic import TOPIC
 from broker.coordinators.runtime.runtime import CoordinatorRuntime
 from broker.coordinators.transactions.connections import NewestProducerConnections
@@ -72,7 +72,7 @@ from tests.support.waiting import async_wait_until
 
 GROUP = "group"
 TOPIC_SIZE = 1_000
-SETTINGS = GroupSettings(initial_rebalance_delay_ms=100, share_max_size=1_000)
+SETTINGS = GroupSettings(initial_rebalance_delay_ms=100, share_max_size=1_000, idle_offsets_max=1)
 
 
 class Broker(GroupCluster):
@@ -207,7 +207,8 @@ async def offsets_that_load_and_end(meter: Meter) -> None:
             await idle(broker.groups.runtime)
         assert broker.offset_count == count // 2
         with meter.measuring("expiry"):
-            await broker.advance(SETTINGS.offsets_retention_ms)
+            await broker.advance(IDLE_MS)
+            await broker.groups.delete_idle_groups()
         assert broker.offset_count == 0
 
 

@@ -23,7 +23,7 @@ class GroupState(Enum):
     Action: JoinGroup starts a round that lasts for group.initial.rebalance.delay.ms. Heartbeat,
     SyncGroup and LeaveGroup return UNKNOWN_MEMBER_ID. OffsetCommit without a generation is allowed,
     for admin tools and for consumers without a subscription. Offsets expire
-    offsets.retention.minutes after the last member left.
+    offsets.retention.minutes after the last member left, if that is set.
     Transition: a first member joins → PREPARING_REBALANCE; DeleteGroups, or the last offset expires
     → DEAD.
     Previous: PREPARING_REBALANCE (all members left), or none.

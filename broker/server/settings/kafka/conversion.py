@@ -39,6 +39,7 @@ PLACEHOLDER_CLUSTER_ID: Final = uuid_text(NIL_UUID)
 """Replaces a missing cluster.id, so that the other settings can be checked."""
 _KAFKA_DEFAULT_BUFFER_BYTES: Final = 102_400
 """Kafka's example files set this size, so it is rarely an operator's choice."""
+_KAFKA_DEFAULT_OFFSETS_RETENTION_MINUTES: Final = 10_080
 _PLACEHOLDER_PATTERN: Final = re.compile(r"\$\{.*\}|\{\{.*\}\}")
 _PRINTABLE_NAME_PATTERN: Final = re.compile(r"port|[a-z]+(\.[\w-]+)+")
 """Matches the names that are safe to print.
@@ -151,6 +152,12 @@ def _convert_special_values(draft: ConversionDraft) -> None:
     for name in ("socket.send.buffer.bytes", "socket.receive.buffer.bytes"):
         if draft.number(name, 0) == _KAFKA_DEFAULT_BUFFER_BYTES:
             draft.drop(name, "Kafka's default would slow distant clients; buffers grow as needed")
+    if draft.number("offsets.retention.minutes", 0) == _KAFKA_DEFAULT_OFFSETS_RETENTION_MINUTES:
+        del values["offsets.retention.minutes"]
+        draft.notes.append(
+            "offsets.retention.minutes has Kafka's default of 7 days and is left out, so that a "
+            "group keeps its offsets during a longer pause"
+        )
     # Ottla's default session timeout needs faster heartbeats than Kafka's, so Kafka's default
     # timeout is used.
     if "broker.heartbeat.interval.ms" in values:

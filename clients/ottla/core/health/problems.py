@@ -107,6 +107,8 @@ class ProblemKind(Enum):
     LOG_SET_ASIDE = "log_set_aside"
     """A log directory contains committed records that the partition's leader lacks."""
     TOO_MANY_PRODUCERS = "too_many_producers"
+    TOO_MANY_IDLE_GROUPS = "too_many_idle_groups"
+    """The offsets of unused groups approach the limit above which this broker deletes groups."""
     INTERNAL_TOPIC_MISSING = "internal_topic_missing"
     """Clients need a coordinator's topic, and this broker cannot create it."""
     ARCHIVE_BEHIND = "archive_behind"
@@ -156,6 +158,7 @@ _WARNING_KINDS: Final = frozenset(
         ProblemKind.UNDELETED_LOG_MISSING,
         ProblemKind.LOG_SET_ASIDE,
         ProblemKind.TOO_MANY_PRODUCERS,
+        ProblemKind.TOO_MANY_IDLE_GROUPS,
         ProblemKind.INTERNAL_TOPIC_MISSING,
         ProblemKind.ARCHIVE_BEHIND,
         ProblemKind.ARCHIVE_FOREIGN,

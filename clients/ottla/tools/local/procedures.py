@@ -38,6 +38,7 @@ _LINK_BY_PROBLEM_KIND: Final = {
     "memory_short": "docs/operate/recovery.md#memory-is-short",
     "out_of_descriptors": "docs/operate/recovery.md#too-many-open-files",
     "too_many_producers": "docs/operate/recovery.md#too-many-producers",
+    "too_many_idle_groups": "docs/operate/topics-and-groups.md#too-many-idle-groups",
     "internal_topic_missing": "docs/operate/recovery.md#an-internal-topic-cannot-be-created",
     "duplicate_node_id": "docs/operate/recovery.md#a-new-node-is-refused-the-same-nodeid",
     "clock_differs": "docs/operate/recovery.md#a-clock-is-wrong-or-has-jumped",

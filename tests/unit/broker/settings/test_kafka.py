@@ -45,6 +45,14 @@ def comparison(tmp_path: Path, text: str = SERVER_PROPERTIES) -> str:
     return str(refused.value)
 
 
+def test_only_kafkas_default_retention_of_offsets_is_dropped(tmp_path: Path) -> None:
+    default = comparison(tmp_path, SERVER_PROPERTIES + "offsets.retention.minutes=10080\n")
+    assert "10080" not in default
+    assert "offsets.retention.minutes has Kafka's default" in default
+    chosen = comparison(tmp_path, SERVER_PROPERTIES + "offsets.retention.minutes=20160\n")
+    assert "offsets.retention.minutes = 20160" in chosen
+
+
 def test_kafkas_file_is_compared_setting_by_setting(tmp_path: Path) -> None:
     message = comparison(tmp_path)
     first, *lines, last = message.splitlines()

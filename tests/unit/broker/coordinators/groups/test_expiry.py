@@ -115,11 +115,14 @@ def test_a_commit_to_an_empty_group_has_the_whole_retention() -> None:
 
 
 DAY = 24 * HOUR
+WEEK_MINUTES = 7 * 24 * 60
 
 
 def stopped_after_idle_days(kind: str, *, leaves: bool) -> GroupDriver:
-    """Return a group with default settings whose only commit is eight days older than its stop."""
-    driver = ConsumerDriver() if kind == "consumer" else StreamsDriver()
+    """Return a group whose only commit is eight days older than its stop. Retention is a week."""
+    driver: ConsumerDriver | StreamsDriver = StreamsDriver(offsets_retention_minutes=WEEK_MINUTES)
+    if kind == "consumer":
+        driver = ConsumerDriver(replace(SETTINGS, offsets_retention_minutes=WEEK_MINUTES))
     driver.commit(offset(7, "t"), offset(7, "keyed"))
     driver.clock.advance(8 * DAY)
     if isinstance(driver, ConsumerDriver):
@@ -162,7 +165,7 @@ def test_an_unfinished_classic_join_does_not_shorten_the_retention() -> None:
 
 
 def test_the_offsets_that_mark_finished_dead_letters_never_expire() -> None:
-    driver = GroupDriver()
+    driver = GroupDriver(replace(SETTINGS, offsets_retention_minutes=WEEK_MINUTES))
     for group_id in ("ottla-dlt.orders.dlt", "ottla-dlt"):
         request = CommitRequest(group_id, "", None, -1, (offset(1),))
         driver.decide(lambda machine, *step, request=request: machine.commit(request, *step))

@@ -10,6 +10,7 @@ import pytest
 from broker.control.restore_mark import RESTORE_MARK_KEY
 from broker.coordinators.groups.kind import TopicsView
 from broker.coordinators.groups.machine import GroupStateMachine
+from broker.coordinators.groups.settings import IDLE_MS
 from broker.coordinators.restoring import RestoredCoordinators
 from ottla.core.errors import ErrorCode
 from tests.support.coordinators.group_driver import GroupDriver, offset
@@ -32,7 +33,7 @@ def driver() -> Restored:
         offset(7, "reused", topic_id=b"left out topic 1"),
     )
     driver.stable_group("old")
-    driver.clock.advance(2 * driver.settings.offsets_retention_ms)
+    driver.clock.advance(2 * IDLE_MS)
     driver.log.append((RESTORE_MARK_KEY, b""))
     driver.reload()
     return driver
