@@ -48,7 +48,7 @@ from ottla.record.compression import (
 from ottla.record.spans import iter_spans
 from ottla.record.walk import NO_TIMESTAMP
 from storage.config import LogConfig, TimestampType
-from storage.log.frame_check import check_decompressed
+from storage.log.decompression import check_decompressed
 from storage.log.validation import (
     INLINE_CRC_BYTES_MAX,
     check_size,

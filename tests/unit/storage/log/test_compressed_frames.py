@@ -135,7 +135,7 @@ def test_a_frame_with_too_few_bytes_for_its_records_is_refused(codec):
 
 @pytest.mark.parametrize("size", [2 << 20, 18 << 20])
 @pytest.mark.parametrize("codec", CODECS, ids=lambda codec: codec.name)
-def test_a_batch_of_any_decompressed_size_is_checked_to_its_end_in_a_thread(codec, size):
+def test_a_large_batch_is_checked_to_its_end_in_a_thread(codec, size):
     records = records_of_size(size)
     assert "left over" in (refusal(compress(records + b"\0", codec), codec, ORDINARY) or "")
     frame = compress(records, codec)

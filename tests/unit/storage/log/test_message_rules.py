@@ -159,7 +159,7 @@ def test_a_refusal_does_not_search_a_huge_batch(monkeypatch: pytest.MonkeyPatch)
 @pytest.mark.parametrize(
     "config", [LogConfig(), COMPACTED, SECOND_OLD, LogConfig(compression_type="gzip")]
 )
-def test_records_are_checked_where_they_are_looked_at(config: LogConfig) -> None:
+def test_every_topic_checks_the_records(config: LogConfig) -> None:
     assert refusal(unreadable(), config).code is ErrorCode.INVALID_RECORD
     builder = BatchBuilder()
     builder.append(b"k", b"", timestamp_ms=NOW)
@@ -168,7 +168,7 @@ def test_records_are_checked_where_they_are_looked_at(config: LogConfig) -> None
     assert (gap.code, gap.message) == (ErrorCode.INVALID_RECORD, "record 1 has offset delta 2")
 
 
-def test_and_nowhere_else() -> None:
+def test_a_follower_accepts_unreadable_records() -> None:
     log = Disk().open()
     log.append_as_follower(unreadable())
     assert log.log_end_offset == 1
