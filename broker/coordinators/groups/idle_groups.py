@@ -1,4 +1,4 @@
-"""Limits the offsets of abandoned groups, since offsets do not expire by default.
+"""Limits the offsets of abandoned groups, since offsets do not expire (tests/SAFETY.md, rule 78).
 
 A group is *unused* if it has had no member and no commit for a day, and *idle* after seven days. If
 the idle groups of a broker have more offsets than the limit, the broker deletes some of them.

@@ -1,6 +1,6 @@
 """Stores, checks and expires the committed offsets of one partition of __consumer_offsets.
 
-By default, offsets do not expire.
+By default, offsets do not expire (rule 78 in tests/SAFETY.md).
 
 With a retention, expiry follows KIP-211. Functions that change offsets append records to a *turn*,
 which collects the effects of one request or deadline; the runtime then writes the records and calls
