@@ -64,15 +64,13 @@ from ottla.core.configs.broker_configs import ASSIGNMENT_INTERVAL_CONFIGS
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.health.problems import Problem
 from ottla.core.identifiers import NIL_UUID, Uuid
+from ottla.core.levels import Level
 from ottla.protocol.extensions.deleted_topics import is_deleted_name
 from storage.process.memory import budget
 from storage.process.slicing import Work, paced
 
 if TYPE_CHECKING:
     from broker.coordinators.groups.mirrored_offsets import MirroredOffsetUpdate
-
-OFFSET_USE_LEVEL: Final = 33
-"""The metadata.version from which a committed offset stores how long its group has used it."""
 
 
 class Replicas(Protocol):
@@ -160,7 +158,7 @@ class GroupCoordinator:
             self.topics_view,
             self._group_configs,
             lambda: bool(self._metadata.state.mirrored_topics),
-            lambda: finalized_level(self._metadata.state) >= OFFSET_USE_LEVEL,
+            lambda: finalized_level(self._metadata.state) >= Level.OFFSET_USE,
         )
 
     async def run(self) -> None:

@@ -153,6 +153,7 @@ def show_retry_plan(request: PageRequest) -> TemplateView:
         "plan": None,
     }
     try:
+        listing.ranges(None)  # lets the page say if an open transaction hides letters
         values["plan"] = plan_retry(request.user.options, selection, listing.decoder)
     except EXPECTED_ERRORS as error:  # the page keeps its fields, which may remove the cause
         values["problem"] = problem_from_exception(error)

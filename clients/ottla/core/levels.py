@@ -155,6 +155,8 @@ class Level:
     """The dead letters of share groups copy their records' headers. An earlier release would let a
     copied header redirect a retry.
     """
+    OFFSET_USE: Final = 33
+    """A committed offset stores how long its group has used it."""
 
     SERVING_MIN: Final = 31
     """The lowest level at which brokers serve. The active controller raises a lower one."""

@@ -146,3 +146,4 @@ def test_a_letter_without_a_copy_shows_when_its_record_expires(jobs: Jobs) -> No
     jobs.run(f"config set --topic {jobs.name} retention.ms={2 * WEEK_MS}")
     assert Expiries(jobs.admin).of(letter).timestamp_ms == expiry.timestamp_ms + WEEK_MS
     assert Expiries(jobs.admin).of(old_letter).timestamp_ms == 6 + 2 * WEEK_MS
+    assert Expiries(jobs.admin).of(old_letter).text in jobs.run(f"dlt show {jobs.dead}").text

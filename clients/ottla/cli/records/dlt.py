@@ -141,7 +141,10 @@ def show(
     if offset is not None and partition is None:
         raise typer.BadParameter("an offset belongs to a partition: add --partition")
     target = find_target(bootstrap)
-    with Reader(target.bootstrap, common.client_options(security=target.security)) as reader:
+    with (
+        Reader(target.bootstrap, common.client_options(security=target.security)) as reader,
+        common.admin(target) as admin,
+    ):
         if offset is None or offset not in reader.ranges(topic, partition).popitem()[1]:
             reader.wait_for_transactions(topic, partition, note)
         retried = _retry_progress(reader, topic)
@@ -151,10 +154,12 @@ def show(
             letter = next(letters, None)
             if letter is None:
                 raise OttlaError(f"{topic}-{partition} has no committed letter at offset {offset}")
-            dlt_view.print_letter(letter, retried, as_json=json_output)
+            dlt_view.print_letter(letter, retried, as_json=json_output, admin=admin)
             return
         letters = reader.waiting(reader.ranges(topic, partition), {} if show_all else retried or {})
-        dlt_view.print_letters(islice(letters, max_messages), retried, as_json=json_output)
+        dlt_view.print_letters(
+            islice(letters, max_messages), retried, as_json=json_output, admin=admin
+        )
         if next(letters, None):
             note("There are more letters: raise --max-messages, or choose a --partition.")
 

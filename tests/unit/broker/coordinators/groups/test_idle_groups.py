@@ -12,12 +12,12 @@ from dataclasses import replace
 import pytest
 
 from broker.coordinators.groups import records
-from broker.coordinators.groups.group_coordinator import OFFSET_USE_LEVEL
 from broker.coordinators.groups.positions import group_topics
 from broker.coordinators.groups.requests import CommitRequest, LeavingMember, OffsetToCommit
 from broker.coordinators.groups.stored import CommittedOffset, OffsetRecord
 from controller.metadata.state import FeatureChanged
 from ottla.core.health.problems import ProblemKind
+from ottla.core.levels import Level
 from ottla.protocol.messages.offset_commit_value import OffsetCommitValue
 from tests.support.coordinators.consumer_driver import ConsumerDriver
 from tests.support.coordinators.group_cluster import PARTITIONS, GroupCluster, index_of
@@ -67,7 +67,7 @@ class Broker(GroupCluster):
 
 @contextlib.asynccontextmanager
 async def broker_with(
-    offsets_max: int = SETTINGS.idle_offsets_max, level: int = OFFSET_USE_LEVEL
+    offsets_max: int = SETTINGS.idle_offsets_max, level: int = Level.OFFSET_USE
 ) -> AsyncIterator[Broker]:
     broker = Broker(replace(SETTINGS, idle_offsets_max=offsets_max))
     async with broker:
@@ -177,9 +177,9 @@ async def test_the_groups_that_were_used_most_briefly_go_first_also_after_a_fail
 
 @in_loop
 async def test_offsets_of_an_older_release_outlast_throwaway_groups() -> None:
-    async with broker_with(offsets_max=1, level=OFFSET_USE_LEVEL - 1) as broker:
+    async with broker_with(offsets_max=1, level=Level.OFFSET_USE - 1) as broker:
         broker.commit("upgraded")
-        broker.apply(FeatureChanged("metadata.version", OFFSET_USE_LEVEL))
+        broker.apply(FeatureChanged("metadata.version", Level.OFFSET_USE))
         await broker.advance(HOUR)
         broker.commit("throwaway")
         await broker.advance(8 * DAY)
@@ -252,7 +252,7 @@ async def test_an_offset_without_a_topic_id_goes_with_a_topic_whose_deletion_was
 
 @in_loop
 async def test_a_commit_has_the_format_of_the_last_release_until_the_upgrade_is_finalized() -> None:
-    async with broker_with(level=OFFSET_USE_LEVEL - 1) as broker:
+    async with broker_with(level=Level.OFFSET_USE - 1) as broker:
         broker.commit("g")
         machine = broker.groups.runtime.active_state_machine(index_of("g"))
         assert machine is not None
