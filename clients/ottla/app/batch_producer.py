@@ -19,7 +19,7 @@ from typing import Any, Final
 
 from confluent_kafka import KafkaError, KafkaException, Message, Producer, TopicPartition
 
-from ottla.app.cluster_watch import PROBE_SECONDS, STALE_ID_REASON, ClusterWatch
+from ottla.app.cluster_watch import STALE_ID_REASON, WITHDRAWN_REASON, ClusterWatch, ProducerOutage
 from ottla.app.errors import SendError, describe_delivery
 from ottla.app.outputs import Output, Outputs, timestamp_of
 from ottla.app.tombstones import TombstoneGuard
@@ -45,6 +45,10 @@ class Stalled(OttlaError):
 
     Its transaction is not committed, and the next producer aborts it.
     """
+
+
+class Withdrawn(OttlaError):
+    """An outage interrupted a write of records with schema ids. A new producer may repeat it."""
 
 
 class Undelivered(OttlaError):
@@ -99,6 +103,8 @@ class BatchProducer:
         failures: list[tuple[KafkaError, Message]] = []
         settings["on_delivery"] = lambda error, message: failures.append((error, message))
         self._failures = failures
+        self._outage = ProducerOutage(settings)
+        settings["error_cb"] = self._outage.on_error
         self._producer = Producer(settings)
         self._abandoned = abandoned
         self._is_in_transaction = False
@@ -110,15 +116,16 @@ class BatchProducer:
         """Write the records, and wait until all are acknowledged. Raises Undelivered.
 
         Raises SendError if the records may have schema ids of a cluster that another one has
-        replaced. The producer must then be closed.
+        replaced, and Withdrawn if that may still happen. The producer must then be closed.
         """
         self._failures.clear()
         self._check_tombstones(outputs)
-        self._check_schema_ids(outputs)
+        self._wait_for_same_cluster(outputs)
         try:
             self._enqueue(outputs)
         finally:
             self._flush(outputs)
+        self._wait_for_same_cluster(outputs)  # the producer may have reconnected during a poll
         if self._failures:
             # Identify the failed records by topic and key, or by topic and value if they have no
             # key.
@@ -272,13 +279,25 @@ class BatchProducer:
         result.result()
 
     def _flush(self, outputs: Sequence[Output]) -> None:
-        seconds = _POLL_SECONDS
-        while self._producer.flush(seconds):
+        while self._producer.flush(_POLL_SECONDS):
             self._check_not_abandoned()
             self._check_schema_ids(outputs)
-            watch = self._watch
-            is_in_doubt = watch and self._may_have_ids(outputs) and watch.probe_if_in_doubt()
-            seconds = PROBE_SECONDS if is_in_doubt else _POLL_SECONDS
+            is_at_risk = self._outage.has_occurred() and self._may_have_ids(outputs)
+            if is_at_risk and self._watch and not self._watch.reaches_same_cluster():
+                self._producer.purge()
+                raise Withdrawn(f"cannot write to the topic {outputs[0][1]}: {WITHDRAWN_REASON}")
+
+    def _wait_for_same_cluster(self, outputs: Sequence[Output]) -> None:
+        """Wait until the cluster's id is known after an outage, if the outputs have schema ids.
+
+        Raises SendError if the cluster is another one.
+        """
+        if self._watch is None or not self._may_have_ids(outputs):
+            return
+        while self._watch.awaits_cluster():
+            self._check_not_abandoned()
+            self._producer.poll(_POLL_SECONDS)
+        self._check_schema_ids(outputs)
 
     def _may_have_ids(self, outputs: Sequence[Output]) -> bool:
         watch = self._watch

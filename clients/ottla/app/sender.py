@@ -20,7 +20,7 @@ from typing import Any, Final
 from confluent_kafka import KafkaError, KafkaException, Message, Producer
 
 from ottla.app import rights
-from ottla.app.cluster_watch import PROBE_SECONDS, STALE_ID_REASON, ClusterWatch
+from ottla.app.cluster_watch import STALE_ID_REASON, WITHDRAWN_REASON, ClusterWatch, ProducerOutage
 from ottla.app.connection import Connection
 from ottla.app.environment import SHUTTING_DOWN, green_threads, watch_forks
 from ottla.app.errors import SendError, describe_delivery, describe_key
@@ -34,6 +34,7 @@ _METADATA_TIMEOUT_SECONDS: Final = 2.0
 _GREENLET_POLL_SECONDS: Final = 0.001
 _DELIVERY_TIMEOUT_MARGIN_SECONDS: Final = 5.0
 """How long a caller waits beyond the time-out, which librdkafka normally reports."""
+_PURGE_ERRORS: Final = (KafkaError._PURGE_QUEUE, KafkaError._PURGE_INFLIGHT)
 _PRODUCER_DEFAULTS: Final = {
     "linger.ms": 0,  # each caller waits for its record
     "message.timeout.ms": 30_000,
@@ -57,8 +58,8 @@ class Sender:
 
     The sender connects at the first send, and again after `close`, a fork or a producer's fatal
     error. Once `owner` is garbage collected, the sender delivers the queued records and
-    disconnects. If another cluster replaces the app's cluster while a record with a schema id is
-    queued, all queued records fail.
+    disconnects. If all brokers are lost or replaced while a record with a schema id is queued, all
+    queued records fail.
     """
 
     def __init__(
@@ -78,6 +79,9 @@ class Sender:
         self._watch = ClusterWatch.of(self._settings)
         self._queued_ids: dict[Future[Sent], int] = {}
         """For each queued record with a schema id, the value of `replacements` at its send."""
+        self._outage = ProducerOutage(self._settings)
+        self._withdrawals = 0
+        """How often an outage has made the sender fail its queued records."""
         self._tombstones = TombstoneGuard(self._settings, self._describe)
         self._delivery_seconds = seconds = delivery_seconds(self._settings)
         self.wait_seconds_max = seconds and seconds + _DELIVERY_TIMEOUT_MARGIN_SECONDS
@@ -110,6 +114,7 @@ class Sender:
             future.add_done_callback(on_done)
 
         queued_at, is_reported = self.replacements(), False
+        withdrawals = self._withdrawals
 
         def fail(reason: str, code: int | None = None) -> None:
             if code is not None:
@@ -123,6 +128,12 @@ class Sender:
             self._queued_ids.pop(future, None)
             if error is None:
                 future.set_result(Sent(topic, message.partition(), message.offset()))
+            elif error.code() in _PURGE_ERRORS and withdrawals != self._withdrawals:
+                # With this code, a handler's error counts as an outage.
+                fail(
+                    f"{WITHDRAWN_REASON}; the cluster may have the record",
+                    KafkaError._MSG_TIMED_OUT,
+                )
             elif error.code() == KafkaError._PURGE_QUEUE and queued_at != self.replacements():
                 fail(f"{STALE_ID_REASON}; send the record again", error.code())
             elif error.code() == KafkaError._MSG_TIMED_OUT:
@@ -235,7 +246,7 @@ class Sender:
             self._retire(self._producer)
         if self._producer is None:
             try:
-                self._producer = Producer(self._settings)
+                self._producer = Producer({**self._settings, "error_cb": self._outage.on_error})
             except KafkaException as error:
                 raise ConfigError(f"config is wrong: {error.args[0].str()}") from None
             self._wake = threading.Event() if green_threads() else None
@@ -272,10 +283,16 @@ class Sender:
                 self._lock.release()
 
     def _withdraw_stale_ids(self, producer: Producer) -> None:
-        """Fail the queued records if one of them has a schema id of a replaced cluster."""
+        """Fail the queued records if one of them could reach another cluster than that of its id.
+
+        This retires the producer, which could reuse sequence numbers after a purge.
+        """
         replacements = self.replacements()
-        if replacements and set(self._queued_ids.copy().values()) - {replacements}:
-            # After a purge, the producer could reuse the sequence numbers of stored records.
+        is_at_risk = self._outage.has_occurred() and self._queued_ids
+        if is_at_risk and self._watch and not self._watch.reaches_same_cluster():
+            self._withdrawals += 1
+            self._retire(producer)
+        elif replacements and set(self._queued_ids.copy().values()) - {replacements}:
             self._retire(producer)
 
     def _poll_delivery_reports(
@@ -283,9 +300,8 @@ class Sender:
     ) -> None:
         while self._producer is producer:
             try:
-                is_in_doubt = self._queued_ids and self._watch and self._watch.probe_if_in_doubt()
                 if wake is None:
-                    producer.poll(PROBE_SECONDS if is_in_doubt else _POLL_SECONDS)
+                    producer.poll(_POLL_SECONDS)
                 else:
                     wake.clear()
                     producer.poll(0)

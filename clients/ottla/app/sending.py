@@ -235,11 +235,15 @@ class Template:
             if not self._has_consumers() and self._linked()[1].connect():
                 self._registry.forget()
         try:
-            return encode(value, topic, format, self._registry)
+            data = encode(value, topic, format, self._registry)
+            # A registry outside the cluster responds during an outage of the cluster too.
+            if format and data and self._watch is not None and self._watch.awaits_cluster():
+                raise SchemaPending("no broker responds; check that the cluster runs")
+            return data
         except SchemaPending as pending:
             seconds_max = _SCHEMA_WAIT_SECONDS_MAX
             # During an outage of the cluster, the send waits here instead of in the producer.
-            if self._registry.has_forgotten:
+            if self._registry.has_forgotten or (self._watch and self._watch.awaits_cluster()):
                 seconds_max = delivery_seconds(self.config) or math.inf
             if time.monotonic() - began_at > seconds_max:
                 text = f"cannot send to topic {topic}: {pending}"
@@ -254,8 +258,8 @@ class Template:
         """Let a subclass check how the program uses the app."""
 
     def _replacements(self) -> int:
-        """Return a number that changes when another cluster replaces the app's cluster."""
-        return 0 if self._watch is None else self._watch.replacements
+        """Return a number that changes when another cluster may have replaced the app's."""
+        return 0 if self._watch is None else self._watch.replacements + self._watch.outages
 
     def _has_valid_id(self, data: bytes, requests: Requests) -> bool:
         """Return whether the registry confirms the schema id of an encoded value. This blocks."""

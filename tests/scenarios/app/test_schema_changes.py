@@ -2,7 +2,7 @@
 
 import asyncio
 import json
-from contextlib import ExitStack, closing, suppress
+from contextlib import ExitStack, closing
 from dataclasses import dataclass, field, make_dataclass
 from functools import partial
 from typing import Annotated
@@ -11,7 +11,7 @@ import pytest
 from confluent_kafka.schema_registry import Schema, SchemaRegistryClient
 
 from ottla.app import App, Avro, SendError
-from ottla.app.cluster_watch import ClusterWatch
+from ottla.app.cluster_watch import ClusterWatch, ProducerOutage
 from ottla.app.sender import Sender
 from ottla.core.errors import ConfigError
 from ottla.testing import Cluster
@@ -164,21 +164,9 @@ async def send_during_replacement(place):
         await app.stop()
 
 
-def test_a_queued_record_with_an_old_id_fails_and_is_not_stored(place):
-    with pytest.raises(SendError, match="schema id of the earlier cluster; send the record again"):
-        asyncio.run(send_during_replacement(place))
-    assert place.values("orders") == []
-
-
-@pytest.mark.xfail(
-    strict=True,
-    raises=AssertionError,
-    reason="A record is stored with the old cluster's schema id if the app's producer reaches the "
-    "new cluster before the app's probe does.",
-)
 def test_a_new_cluster_stores_no_old_id_if_the_probe_is_late(place, monkeypatch):
     monkeypatch.setattr(ClusterWatch, "probe_if_in_doubt", lambda _: False)
-    with suppress(SendError):
+    with pytest.raises(SendError, match="all brokers are down.*may have the record"):
         asyncio.run(send_during_replacement(place))
     assert place.values("orders") == []
 
@@ -190,15 +178,64 @@ def test_a_send_that_is_withdrawn_too_late_names_the_stored_record(place, monkey
 
 
 @in_loop
-async def test_a_queued_record_with_an_id_outlasts_a_restart_of_its_cluster(place):
-    async with App("shop", bootstrap=place.cluster.bootstrap) as app:
-        await app.send("orders", Order(1), format=Avro())
-        place.cluster.pause(1)
-        send = asyncio.create_task(app.send("orders", Order(2), format=Avro()))
-        await asyncio.sleep(0)
+async def test_a_false_report_of_an_outage_fails_no_send(cluster, monkeypatch):
+    """As in confluentinc/librdkafka#299, all brokers seem down although the cluster runs."""
+    monkeypatch.setattr(ProducerOutage, "has_occurred", lambda _: True)
+    topic = cluster.fresh_topic()
+    # The record stays queued for several polls.
+    async with App("shop", bootstrap=cluster.bootstrap, config={"linger.ms": 300}) as app:
+        assert (await app.send(topic, Order(1), format=Avro())).offset == 0
+
+
+@pytest.mark.parametrize("registry_is_separate", [False, True])
+@in_loop
+async def test_an_outage_fails_a_pending_send_with_an_id_and_delays_a_new_one(
+    place, registry_is_separate
+):
+    with local_registry() as registry:
+        url = registry.url if registry_is_separate else None
+        async with App("shop", bootstrap=place.cluster.bootstrap, schema_registry=url) as app:
+            await app.send("orders", Order(1), format=Avro())
+            place.cluster.pause(1)
+            pending = asyncio.create_task(app.send("orders", Order(2), format=Avro()))
+            await asyncio.sleep(0)
+            place.cluster.kill(1)
+            with pytest.raises(SendError, match="all brokers are down"):
+                await pending
+            later = asyncio.create_task(app.send("orders", Order(3), format=Avro()))
+            await asyncio.to_thread(place.cluster.start, 1)
+            assert (await later).offset == 1
+
+
+@pytest.mark.parametrize("options", [{}, {"queue": True}], ids=str)
+@in_loop
+async def test_an_answer_with_an_id_outlasts_a_restart_of_its_cluster(place, monkeypatch, options):
+    def refuse_login(_):
+        raise ConfigError("only librdkafka can log in")
+
+    monkeypatch.setattr("ottla.app.codecs.cluster_registry.cluster_id_of", refuse_login)
+    app = App("shop", bootstrap=place.cluster.bootstrap)
+    is_sent, paused = asyncio.Event(), asyncio.Event()
+
+    @app.listener("in", to="orders", **options)
+    async def bill(value: str) -> Annotated[Order, Avro()] | None:
+        if paused.is_set():  # a second delivery must not hide a lost answer
+            return None
+        if value == "2":
+            await is_sent.wait()
+            place.cluster.pause(1)
+            paused.set()
+        return Order(int(value))
+
+    async with app:
+        await app.send("in", "1")
+        await place.cluster.aio.wait_for_records("orders", 1, timeout=60)
+        await app.send("in", "2")
+        is_sent.set()
+        await paused.wait()
         place.cluster.kill(1)
         await asyncio.to_thread(place.cluster.start, 1)
-        await send
+        await place.cluster.aio.wait_for_records("orders", 1, timeout=90)
     assert place.values("orders") == [{"id": 1}, {"id": 2}]
 
 

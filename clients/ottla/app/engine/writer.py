@@ -28,7 +28,7 @@ from typing import Final
 from confluent_kafka import KafkaError, KafkaException, TopicPartition
 
 from ottla.app import rights
-from ottla.app.batch_producer import Abandoned, BatchProducer, Stalled, Undelivered
+from ottla.app.batch_producer import Abandoned, BatchProducer, Stalled, Undelivered, Withdrawn
 from ottla.app.cluster_watch import ClusterWatch
 from ottla.app.engine.bookmark import Bookmark
 from ottla.app.engine.member import Member, MembershipLost
@@ -158,6 +158,9 @@ class Writer:
             except Undelivered as error:
                 parts[0] = error.outputs
                 parts = self._handle_undelivered(parts, 0, error, batch)
+            except Withdrawn as error:
+                self._producers.pop(False).close()
+                self._back_off(str(error))
 
     def _write_in_transaction(
         self, answers: list[Sequence[Output]], batch: CommitBatch, member: Member

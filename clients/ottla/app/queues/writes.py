@@ -17,7 +17,7 @@ from typing import Final
 
 from confluent_kafka import KafkaError
 
-from ottla.app.cluster_watch import STALE_ID_REASON
+from ottla.app.cluster_watch import STALE_ID_REASON, ClusterWatch
 from ottla.app.errors import SendError
 from ottla.app.failures import dead_letter, report_failure, smaller
 from ottla.app.interfaces import Services
@@ -49,6 +49,7 @@ class QueueWriter:
         """Why a write is being repeated."""
         self._listener = listener
         self._services = services
+        self._watch = ClusterWatch.of(services.connection.common())
         # Brokers reject and deliver whole batches. With one record in each batch, a rejection
         # identifies its record, and copies spread over all members.
         self._unbatched_sender = Sender(services.connection, {"batch.num.messages": 1})
@@ -64,6 +65,9 @@ class QueueWriter:
         except SendError:
             if (refusal := await self._write(output, replacements)) is not None:
                 return refusal
+        # The producer may have reconnected before the app noticed the outage.
+        if (refusal := await self._stale_id_error(output, replacements)) is not None:
+            return refusal
         for observer in self._services.observers:
             observer.sent(output[1], 1)
         return None
@@ -103,8 +107,8 @@ class QueueWriter:
         passes `Sender.replacements` from the time of its encoding. If that changes, it is invalid.
         """
         while True:
-            if replacements not in (None, self._unbatched_sender.replacements()):
-                return SendError(f"cannot send to topic {output[1]}: {STALE_ID_REASON}")
+            if (refusal := await self._stale_id_error(output, replacements)) is not None:
+                return refusal
             try:
                 await self._unbatched_sender.deliver(*output[1:])
             except SendError as error:
@@ -114,6 +118,22 @@ class QueueWriter:
             else:
                 self.trouble = None
                 return None
+
+    async def _stale_id_error(self, output: Output, replacements: int | None) -> SendError | None:
+        """Return an error if the output has a schema id of a replaced cluster, or else None.
+
+        After an outage, this waits until the cluster's id is known.
+        """
+        if replacements is None or self._watch is None:
+            return None
+        if self._watch.awaits_cluster():
+            outage = SendError(f"cannot send to topic {output[1]}: no broker responds")
+            while self._watch.awaits_cluster():
+                await self._back_off(outage)
+            self.trouble = None
+        if replacements == self._watch.replacements:
+            return None
+        return SendError(f"cannot send to topic {output[1]}: {STALE_ID_REASON}")
 
     async def _back_off(self, error: SendError) -> None:
         if self.trouble is None:
