@@ -93,7 +93,8 @@ def test_each_lost_disk_skips_further_and_a_crash_skips_nothing():
 
 def test_no_count_includes_the_gaps_of_two_elections_after_a_restart():
     def get(path: str) -> str:
-        with urllib.request.urlopen(f"http://{cluster.http_address(1)}{path}") as page:
+        node_id = cluster.leader("orders", 0)
+        with urllib.request.urlopen(f"http://{cluster.http_address(node_id)}{path}") as page:
             return page.read().decode()
 
     with Cluster(3, settings=SETTINGS) as cluster:
@@ -126,7 +127,10 @@ def test_no_count_includes_the_gaps_of_two_elections_after_a_restart():
         assert json.loads(get("/v1/groups/billing"))["lag"] == 15
         assert len(read_from(cluster, 7, 15)) == 15
         sent = re.findall(r'ottla_topic_sent_records_total{topic="orders"} (.*)', get("/metrics"))
-        assert sum(map(float, sent)) < 100
+        assert 15 <= sum(map(float, sent)) < 100
+        for text in (get("/console/topics"), ottla(cluster, "ottla status", code=0).output):
+            assert re.search(r"\b22\b", text)
+            assert "000,000" not in text
 
 
 def test_the_only_replica_skips_the_offsets_of_a_removed_newest_segment(tmp_path):
