@@ -34,8 +34,6 @@ CALL_TIMEOUT_SECONDS: Final = 2.0
 _PARTITIONS_PER_LOOP_YIELD: Final = 500
 
 TopicPartition: TypeAlias = tuple[str, int]
-LogStartAndHighWatermark: TypeAlias = tuple[int, int]
-"""A log start offset (inclusive) and a high watermark (exclusive)."""
 NOT_LEADER_OFFSET: Final = -1
 
 
@@ -72,10 +70,6 @@ class RemoteOffsetCache:
         self._cache: dict[TopicPartition, OffsetReport] = {}
         self._looked_up: dict[TopicPartition, None] = {}
         self._wake = asyncio.Event()
-
-    def bounds(self, topic: str, index: int) -> LogStartAndHighWatermark | None:
-        report = self.report(topic, index)
-        return None if report is None else report[:2]
 
     def report(self, topic: str, index: int) -> OffsetReport | None:
         """Return a partition's cached offsets, or None if there are none yet.

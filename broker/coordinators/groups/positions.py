@@ -1,8 +1,4 @@
-"""Reads the offsets of a broker's groups and the bounds of logs, for lag_cache.py.
-
-The lag needs the bounds of each partition's log. They come from this broker's replica if it is in
-sync, and otherwise from the leader's last report, which `RemoteOffsetCache` stores.
-"""
+"""Reads the offsets of a broker's groups, for lag_cache.py."""
 
 from __future__ import annotations
 
@@ -15,10 +11,6 @@ from typing import NamedTuple
 from broker.coordinators.groups.group_coordinator import GroupCoordinator
 from broker.coordinators.groups.offsets import OffsetStore
 from broker.coordinators.groups.stored import CommittedOffset
-from broker.replication.manager import ReplicaManager
-from broker.replication.partition import Partition
-from broker.replication.remote_ends import LogStartAndHighWatermark, OffsetReport, RemoteOffsetCache
-from broker.replication.state.partition_machine import Role
 from controller.metadata.state import TopicMetadata
 from ottla.core.health.definitions import ACTIVE_MS
 from ottla.core.identifiers import NIL_UUID
@@ -133,48 +125,3 @@ def group_topics(groups: GroupCoordinator, timestamp_ms: int) -> Iterator[GroupT
                 names = dict.fromkeys(store.of_group(group_id), ())
                 yield from topics_of(group_id, store, names, is_active=is_active)
     yield from unconsumed_topics()
-
-
-def read_log(
-    replicas: ReplicaManager, remote: RemoteOffsetCache, topic: str, index: int
-) -> OffsetReport | None:
-    """Return what the lag needs of a partition's log, or None if its leader has not reported it."""
-    if (replica := _local_in_sync_replica(replicas, topic, index)) is None:
-        return remote.report(topic, index)
-    view = replica.consumer_view
-    return view.start_offset, replica.high_watermark, view.skipped_offsets
-
-
-def start_offset_and_watermark(
-    replicas: ReplicaManager, remote: RemoteOffsetCache, topic: str, index: int
-) -> LogStartAndHighWatermark | None:
-    """Return the start offset and the high watermark of a partition, or None if unknown.
-
-    They come from the local replica if it is in sync, or else from the leader's last report.
-    """
-    replica = _local_in_sync_replica(replicas, topic, index)
-    return (
-        remote.bounds(topic, index)
-        if replica is None
-        else (replica.consumer_view.start_offset, replica.high_watermark)
-    )
-
-
-def local_age_ms(replicas: ReplicaManager, topic: str, index: int, offset: int) -> int | None:
-    """Return how long ago a record has arrived, at least, or None if no local replica knows it.
-
-    A record that is only in the archive counts as old as the first local records.
-    """
-    replica = _local_in_sync_replica(replicas, topic, index)
-    if replica is None or (log := replica.consumer_view.log) is None:
-        return None
-    if not (segment := log.segment_at(offset)).size:
-        return None
-    return max(0, log.clock.timestamp_ms() - segment.arrivals.arrived_by_ms(offset))
-
-
-def _local_in_sync_replica(replicas: ReplicaManager, topic: str, index: int) -> Partition | None:
-    partition = replicas.maybe_partition(topic, index)
-    if partition is None or partition.machine.role is Role.OFFLINE:
-        return None
-    return partition if partition.is_leader or partition.machine.node_id in partition.isr else None

@@ -147,3 +147,17 @@ def test_a_letter_without_a_copy_shows_when_its_record_expires(jobs: Jobs) -> No
     assert Expiries(jobs.admin).of(letter).timestamp_ms == expiry.timestamp_ms + WEEK_MS
     assert Expiries(jobs.admin).of(old_letter).timestamp_ms == 6 + 2 * WEEK_MS
     assert Expiries(jobs.admin).of(old_letter).text in jobs.run(f"dlt show {jobs.dead}").text
+
+
+@pytest.mark.xfail(
+    strict=True,
+    reason="A retry of a letter from 0.9.0 without a copy sends another record, if its topic was "
+    "purged, created again and filled with older timestamps.",
+)
+def test_a_letter_without_a_topic_id_is_not_sent_after_a_purge_and_a_backfill(jobs: Jobs) -> None:
+    jobs.write_letter_without_topic_id(timestamp_ms=6)
+    jobs.create_again()
+    jobs.admin.purge_topic(jobs.admin.list_deleted_topics()[-1])
+    jobs.send(b"another job", timestamp_ms=5)
+    jobs.run(f"dlt retry {jobs.dead} --skip-unsendable")
+    assert len(jobs.records()) == 1
