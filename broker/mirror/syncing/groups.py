@@ -189,10 +189,10 @@ class GroupOffsetCopier:
             else:
                 remote.append(key)
         for start in range(0, len(remote), QUERIED_PARTITIONS_MAX):
-            bounds = await self._context.remote_ends.ask(
+            reports = await self._context.remote_ends.ask(
                 remote[start : start + QUERIED_PARTITIONS_MAX]
             )
-            ends.update((key, end) for key, (_, end) in bounds.items())
+            ends.update((key, report.high_watermark) for key, report in reports.items())
         return ends
 
     async def _send(

@@ -137,11 +137,10 @@ def _compare_fields(
     writer_fields = {field.number: field for field in _fields_and_extensions(writer)}
     for reader_field in _fields_and_extensions(reader):
         writer_field = writer_fields.get(reader_field.number)
-        problem = _compare_field_types(reader_field, writer_field, pairs) if writer_field else None
-        if problem and not (
-            problem.code == NUMBER_TYPE_NARROWED and tolerates(reader_field, writer_field)
-        ):
-            yield problem
+        if writer_field and (problem := _compare_field_types(reader_field, writer_field, pairs)):
+            is_narrowed = problem.code == NUMBER_TYPE_NARROWED
+            if not (is_narrowed and tolerates(reader_field, writer_field)):
+                yield problem
         if reader_field.is_required and not (writer_field and writer_field.is_required):
             yield Incompatibility(
                 _element_path(reader_field),
