@@ -33,7 +33,7 @@ class Wire:
     def __init__(self):
         self.plain, self.commits, self.faults = [], [], []
 
-    def send(self, topic, value, *_, on_done=lambda _: None):
+    def send(self, topic, value, *_, on_done=lambda _: None, is_checked=False):
         self.plain.append(value.decode())
         future = Future()
         future.set_result(Sent(topic, 0, 0))

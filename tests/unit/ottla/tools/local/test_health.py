@@ -43,6 +43,8 @@ def test_the_clients_words_say_what_kind_of_failure_it_was(
 class Asked:
     """A cluster that is asked from afar: each broker's listener, None for one that is silent."""
 
+    cluster = None  # no log is long enough for a gap
+
     def __init__(self, listeners: list[str | None], host: str = "host-{}") -> None:
         self._listeners = listeners
         self._host = host
