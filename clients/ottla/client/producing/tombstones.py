@@ -19,7 +19,7 @@ from contextlib import AbstractContextManager, suppress
 from dataclasses import dataclass
 from typing import Final
 
-from ottla.client.configs import is_compacted
+from ottla.client.configs import ConfigResource, ResourceKind, describe_configs
 from ottla.client.connections.cluster import Cluster
 from ottla.client.connections.leaders import ByTopic, TopicPartition, ask_leaders, partition_subject
 from ottla.client.consuming.fetcher import fetch_request, fetched_partitions
@@ -56,8 +56,11 @@ _DECOMPRESSED_BYTES_MAX: Final = 16 * 1024 * 1024
 
 _SETTLED_MS: Final = 300_000
 """How long a settled verdict is used."""
-_UNSETTLED_PAUSE_FACTOR: Final = 10
-"""Any other verdict is used for this many times the duration of its sample."""
+_SPARE_SAMPLES_MAX: Final = 10
+"""Any other verdict is used only once, because the next record may change it. To bound the cost of
+many tombstones, at most this many samples follow each other without a pause."""
+_PAUSE_FACTOR: Final = 10
+"""A pause lasts this many times as long as the last sample. Its verdict is used meanwhile."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,6 +78,25 @@ class Verdict:
         return self.other_hash if self.strays is None or key in self.strays else None
 
 
+@dataclass(frozen=True, slots=True)
+class _LastSample:
+    verdict: Verdict
+    ended_ms: int
+    pause_ms: int
+    spare_count: int
+    """How many samples may follow without a pause. Each `pause_ms` without a sample adds one."""
+
+    def spare_count_at(self, now_ms: int) -> int:
+        earned_count = (now_ms - self.ended_ms) // self.pause_ms
+        return min(self.spare_count + earned_count, _SPARE_SAMPLES_MAX)
+
+    def is_due(self, now_ms: int) -> bool:
+        """Return whether the next tombstone needs a new sample."""
+        if self.verdict.is_settled:
+            return now_ms >= self.ended_ms + _SETTLED_MS
+        return self.spare_count_at(now_ms) > 0
+
+
 class TombstoneCheck:
     """Samples topics, and remembers the verdicts. Any thread may use it.
 
@@ -87,13 +109,12 @@ class TombstoneCheck:
     ) -> None:
         self._connect = connect
         self._clock = clock
-        # For each topic, the verdict and the time at which it expires.
-        self._verdicts: dict[str, tuple[Verdict, int]] = {}
+        self._samples: dict[str, _LastSample] = {}  # by topic
 
     def known_verdict(self, topic: str) -> Verdict | None:
         """Return the topic's verdict without a request. Returns None if a sample is due."""
-        verdict, expires_ms = self._verdicts.get(topic, (None, 0))
-        return verdict if self._clock.now_ms() < expires_ms else None
+        last = self._samples.get(topic)
+        return None if last is None or last.is_due(self._clock.now_ms()) else last.verdict
 
     def verdict(self, topic: str) -> Verdict:
         """Return the topic's verdict, and sample the topic if that is due.
@@ -102,17 +123,18 @@ class TombstoneCheck:
         """
         if (verdict := self.known_verdict(topic)) is not None:
             return verdict
-        started_ms = self._clock.now_ms()
+        last, started_ms = self._samples.get(topic), self._clock.now_ms()
+        spare_count = _SPARE_SAMPLES_MAX if last is None else last.spare_count_at(started_ms)
         try:
             with self._connect() as cluster:
                 verdict = _examine(cluster, topic)
         except OttlaError:
-            verdict, _ = self._verdicts.get(topic, (Verdict(), 0))
-            if not verdict.is_settled:
+            if last is None or not last.verdict.is_settled:
                 raise
+            verdict = last.verdict
         now_ms = self._clock.now_ms()
-        pause_ms = min(_UNSETTLED_PAUSE_FACTOR * (now_ms - started_ms), _SETTLED_MS)
-        self._verdicts[topic] = verdict, now_ms + (_SETTLED_MS if verdict.is_settled else pause_ms)
+        pause_ms = min(_PAUSE_FACTOR * max(now_ms - started_ms, 1), _SETTLED_MS)
+        self._samples[topic] = _LastSample(verdict, now_ms, pause_ms, max(spare_count - 1, 0))
         return verdict
 
 
@@ -143,7 +165,7 @@ def _examine(cluster: Cluster, topic: str) -> Verdict:
     try:
         description = cluster.topic(topic, wait_ms=0)
         count = len(description.partitions)
-        if count == 1 or not is_compacted(cluster, topic):
+        if count == 1 or not _is_compacted(cluster, topic):
             return Verdict(is_settled=True)
         return judge(_sample(cluster, description), count)
     except ProtocolError as error:
@@ -152,6 +174,16 @@ def _examine(cluster: Cluster, topic: str) -> Verdict:
         if error.code is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
             return Verdict()
         raise
+
+
+def _is_compacted(cluster: Cluster, topic: str) -> bool:
+    """Return whether a topic is compacted. Raises ProtocolError if the broker does not know it.
+
+    A broker may not know a new topic yet. That must not settle the verdict.
+    """
+    resource = ConfigResource(ResourceKind.TOPIC, topic)
+    entries = describe_configs(cluster, resource, ["cleanup.policy"])
+    return any(e.name == "cleanup.policy" and "compact" in (e.value or "") for e in entries)
 
 
 def _sample(cluster: Cluster, topic: TopicDescription) -> set[Placement]:

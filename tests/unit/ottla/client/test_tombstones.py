@@ -31,6 +31,17 @@ def kafka() -> FakeKafka:
     return kafka
 
 
+@pytest.fixture
+def slow_requests(kafka: FakeKafka, monkeypatch: pytest.MonkeyPatch) -> None:
+    serve = kafka.serve
+
+    def serve_slowly(*arguments: Any) -> None:
+        kafka.clock.advance(5)
+        serve(*arguments)
+
+    monkeypatch.setattr(kafka, "serve", serve_slowly)
+
+
 def fill(
     kafka: FakeKafka,
     keys: list[bytes],
@@ -115,11 +126,45 @@ def test_among_javas_keys_only_the_tombstones_of_strays_are_refused(kafka: FakeK
     assert not is_refused(kafka, MANY[0])
 
 
-def test_a_topic_that_was_empty_is_sampled_again(kafka: FakeKafka) -> None:
+def test_a_topic_that_was_empty_is_sampled_again_at_once(
+    kafka: FakeKafka, slow_requests: None
+) -> None:
     with producer_of(kafka) as producer:
         producer.send("t", None, b"bob")
         fill(kafka, THREE)
-        kafka.clock.advance(1_000)
+        with pytest.raises(ClientError, match="consistent_random"):
+            producer.send("t", None, b"bob")
+
+
+def test_many_tombstones_share_the_samples_that_decide_nothing(
+    kafka: FakeKafka, slow_requests: None
+) -> None:
+    with producer_of(kafka) as producer:
+        for key in MANY:
+            producer.send("t", None, key)
+        assert len(kafka.requests(ApiKey.DESCRIBE_CONFIGS)) == 10
+        kafka.clock.advance(60_000)
+        producer.send("t", None, b"bob")
+        fill(kafka, THREE)
+        with pytest.raises(ClientError, match="consistent_random"):
+            producer.send("t", None, b"bob")
+
+
+def test_a_broker_that_does_not_know_a_new_topic_yet_settles_nothing(
+    kafka: FakeKafka, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    describe = kafka._describe_configs
+
+    def describe_unknown_topic(request: Any, node_id: int) -> Any:
+        response = describe(request, node_id)
+        response.results[0].error_code = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+        return response
+
+    with producer_of(kafka) as producer:
+        with monkeypatch.context() as patch:
+            patch.setattr(kafka, "_describe_configs", describe_unknown_topic)
+            producer.send("t", None, b"bob")
+        fill(kafka, THREE)
         with pytest.raises(ClientError, match="consistent_random"):
             producer.send("t", None, b"bob")
 
