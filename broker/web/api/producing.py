@@ -74,7 +74,7 @@ HeaderInput = Annotated[Header, mutually_exclusive(("value", "value_base64"))]
 
 
 class Item(Request):
-    """A record to append. It has at most one key and one value. Without a value it is null."""
+    """A record to append. It has one value, and at most one key. A null `value` is a tombstone."""
 
     key: str | UnsetType | None = UNSET
     key_base64: Base64 | UnsetType = UNSET
@@ -153,6 +153,12 @@ def produce_many(call: ValidatedApiRequest[None, Batch]) -> Places:
     records = []
     for number, item in enumerate(call.body.records):
         where = f"records[{number}]"
+        if item.value is UNSET and item.value_json is UNSET and item.value_base64 is UNSET:
+            raise Problem(
+                422,
+                f"{where} has no value; nothing was stored; add `value`, `value_json` or "
+                '`value_base64`, or "value": null for a tombstone',
+            )
         headers = tuple(
             (header.name, _field_to_bytes(f"{where}.headers", header.value, header.value_base64))
             for header in item.headers

@@ -36,7 +36,7 @@ def test_a_kafka_client_reads_what_http_has_produced(cluster, http, topic):
     body = b"""{"records": [
         {"value_json": {"n": 1.10, "big": 123456789012345678901234567890}, "timestamp": 5000},
         {"key_base64": "AP8=", "value": "\\u00e9", "headers": [{"name": "h"}]},
-        {"value_base64": ""}, {"key": "gone"}, {"value_json": null}]}"""
+        {"value_base64": ""}, {"key": "gone", "value": null}, {"value_json": null}]}"""
     many = ok(http.post(f"{url}/batches", content=b"\xef\xbb\xbf" + body))["records"]
     found = consumed(cluster, topic, 6)
     records = [found[place["partition"], place["offset"]] for place in [one, *many]]
@@ -66,7 +66,9 @@ def test_keys_go_where_the_java_client_sends_them(cluster, http, topic):
         )
     assert producer.flush(30) == 0
     ours = ok(
-        http.post(f"/v1/topics/{topic}/batches", json={"records": [{"key": k} for k in keys]})
+        http.post(
+            f"/v1/topics/{topic}/batches", json={"records": [{"key": k, "value": ""} for k in keys]}
+        )
     )
     assert [one["partition"] for one in ours["records"]] == [theirs[key] for key in keys]
 
@@ -128,7 +130,8 @@ def test_a_key_that_is_used_for_other_records_loses_none(http, topic):
         ("batches", b'{"records": [{"valu": "x"}]}', 400, "valu"),
         ("batches", b'{"records": [{"value": {"a": 1}}]}', 400, "$.records[0].value"),
         ("batches", b'{"records": [{"value": "a", "value_json": 1}]}', 422, "two forms"),
-        ("batches", b'{"records": [{}, {"key_base64": "?"}]}', 422, "records[1].key"),
+        ("batches", b'{"records": [{"value": "", "key_base64": "?"}]}', 422, "records[0].key"),
+        ("batches", b'{"records": [{"value": ""}, {"key": "k"}]}', 422, "records[1] has no value"),
         ("batches", b'{"records": [{"value": "\xff"}]}', 400, "UTF-8"),
         ("batches", b'{"records": [{"value_json": ' + b"[" * 900_000, 400, "nested too deeply"),
         ("batches", '{"records": [{}]}'.encode("utf-16"), 400, "UTF-16"),

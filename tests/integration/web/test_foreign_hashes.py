@@ -29,11 +29,12 @@ def compacted_topic(cluster, **settings):
 def test_the_http_api_refuses_a_request_with_a_tombstone_that_needs_a_partition(cluster, http):
     topic, places = compacted_topic(cluster)
     url, value = f"/v1/topics/{topic}/batches", {"key": "dave", "value": "v"}
-    detail = problem(http.post(url, json={"records": [value, {"key": "alice"}]}), 422)
+    tombstone = {"key": "alice", "value": None}
+    detail = problem(http.post(url, json={"records": [value, tombstone]}), 422)
     assert detail.startswith("records[1]: ")
     assert "`partition`" in detail
     assert len(cluster.records(topic)) == 3
-    ok(http.post(url, json={"records": [value, {"key": "alice", "partition": places[b"alice"]}]}))
+    ok(http.post(url, json={"records": [value, {**tombstone, "partition": places[b"alice"]}]}))
 
 
 @pytest.mark.parametrize("partitioner", ["consistent_random", "fnv1a_random"])
