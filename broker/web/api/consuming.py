@@ -168,7 +168,8 @@ class _FilteredReader:
     def unread_count(self) -> int:
         """Return how many offsets lie between the cursor and the high watermarks of the start."""
         cursor = self.reader.cursor()
-        return sum(max(0, end - cursor[index]) for index, end in self._high_watermarks.items())
+        unread = {index: range(cursor[index], end) for index, end in self._high_watermarks.items()}
+        return self.reader.count(unread)
 
     def search_behind_transactions(self, limit: int) -> list[Record]:
         """Wait briefly for the transactions that were open at the start, and continue the search.

@@ -190,7 +190,7 @@ class RecordListing:
         unsearched_ranges = self._limit_ranges(after, before, ranges)
         seconds = SEARCH_STEP_SECONDS if is_later_step else FIRST_SEARCH_STEP_SECONDS
         result = self.search(unsearched_ranges, not self.is_oldest_first, RECORDS_PER_PAGE, seconds)
-        searched = sum(map(len, ranges.values())) - result.left
+        searched = self.reader.count(ranges) - result.left
         result = SearchResult(
             [*filter(keeps, result.records)], result.cursor, searched, result.left
         )

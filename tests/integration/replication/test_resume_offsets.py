@@ -128,6 +128,8 @@ def test_no_count_includes_the_gaps_of_two_elections_after_a_restart():
         assert len(read_from(cluster, 7, 15)) == 15
         sent = re.findall(r'ottla_topic_sent_records_total{topic="orders"} (.*)', get("/metrics"))
         assert 15 <= sum(map(float, sent)) < 100
+        assert json.loads(get("/v1/topics/orders/records?text=kept&limit=1"))["remaining"] == 21
+        assert "22 of 22 offsets searched" in get("/console/topics/orders/records?text=new")
         for text in (get("/console/topics"), ottla(cluster, "ottla status", code=0).output):
             assert re.search(r"\b22\b", text)
             assert "000,000" not in text

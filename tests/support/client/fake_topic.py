@@ -31,6 +31,7 @@ class FakeLog(TopicLog):
         self.topic = "t"
         self.partitions = partitions
         self.fetched: list[int] = []
+        self._gaps = {}
 
     def whole(self) -> dict[int, range]:
         ends = (read_header(one[-1]).next_offset if one else 0 for one in self.partitions)

@@ -111,7 +111,7 @@ class Scan:
             _PartitionScan(index, offsets, index in key_partitions, timestamp, window_bytes)
             for index, offsets in ranges.items()
         ]
-        self._total = self.left
+        self._ranges = dict(ranges)
 
     @property
     def cursor(self) -> dict[int, int]:
@@ -120,28 +120,26 @@ class Scan:
         It is the start of the remaining range, or its exclusive end if the scan goes from the
         newest record.
         """
-        ranges = {
-            partition.index: self._remaining_offsets(partition) for partition in self._partitions
-        }
         return {
             index: offsets.stop if self._backwards else offsets.start
-            for index, offsets in ranges.items()
+            for index, offsets in self._remaining_ranges().items()
         }
 
     @property
     def left(self) -> int:
-        """The number of offsets left to search. With compaction or transactions, it exceeds the
-        number of records.
+        """The number of offsets left to search, without the gaps of unclean elections.
+
+        With compaction or transactions, it exceeds the number of records.
         """
-        return sum(len(self._remaining_offsets(partition)) for partition in self._partitions)
+        return self._log.count(self._remaining_ranges())
 
     @property
     def searched(self) -> int:
-        return self._total - self.left
+        return self._log.count(self._ranges) - self.left
 
     @property
     def is_done(self) -> bool:
-        return not self.left
+        return not any(self._remaining_ranges().values())
 
     def step(
         self, limit: int, seconds: float = 1.0, bytes_max: int = STEP_BYTES
@@ -228,6 +226,11 @@ class Scan:
         timestamp = partition.pending[0].timestamp if partition.pending else partition.timestamp
         timestamp = -timestamp if self._backwards else timestamp
         return not partition.is_key_partition, timestamp, not partition.pending, number
+
+    def _remaining_ranges(self) -> dict[int, range]:
+        return {
+            partition.index: self._remaining_offsets(partition) for partition in self._partitions
+        }
 
     def _remaining_offsets(self, partition: _PartitionScan) -> range:
         unread = partition.unread

@@ -27,8 +27,10 @@ from ottla.client.consuming.fetcher import (
 )
 from ottla.client.consuming.offsets import list_offsets
 from ottla.client.errors import check_code
+from ottla.client.inspection.log_gaps import gaps_of
 from ottla.client.model import IsolationLevel, OffsetSpec
 from ottla.core.errors import DecodeError, ErrorCode
+from ottla.core.health.gaps import GAP_OFFSETS_MIN, Gaps, count_offsets
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.fetch_response import FetchResponse, PartitionData
 from ottla.protocol.parts import RecordsSource
@@ -98,6 +100,7 @@ class TopicLog:
         self.high_watermarks: dict[int, int] = {}
         """Each partition's high watermark at the latest call of `ranges`."""
         self._cluster = cluster
+        self._gaps: dict[TopicPartition, Gaps] = {}
 
     def ranges(self, indexes: Sequence[int]) -> dict[int, range]:
         """Return the offsets that can be read in each partition."""
@@ -115,6 +118,24 @@ class TopicLog:
         self.high_watermarks = {index: high_watermarks[index] or 0 for index in indexes}
         self.held_back = {index: count for index, count in unstable_counts.items() if count > 0}
         return {index: range(starts[index] or 0, ends[index] or 0) for index in indexes}
+
+    def count(self, ranges: Mapping[int, range]) -> int:
+        """Return how many offsets the ranges have, without the gaps of unclean elections.
+
+        The gaps of a partition are looked up once, when they are first needed.
+        """
+        ends = {
+            (self.topic, index): offsets.stop
+            for index, offsets in ranges.items()
+            if offsets and offsets.stop > GAP_OFFSETS_MIN and (self.topic, index) not in self._gaps
+        }
+        if ends:
+            self._gaps |= gaps_of(self._cluster, ends)
+        total = 0
+        for index, offsets in ranges.items():
+            gaps = self._gaps.get((self.topic, index), ())
+            total += count_offsets(offsets.start, offsets.stop, gaps)
+        return total
 
     def offsets_at_time(self, indexes: Sequence[int], timestamp_ms: int) -> dict[int, int | None]:
         """Return each partition's first offset at or after a time, or None if it has none."""
