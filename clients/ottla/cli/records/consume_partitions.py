@@ -39,6 +39,13 @@ class RangeOptions:
     offset: int | None
     last: int | None
 
+    @property
+    def counts_from_end(self) -> bool:
+        """Whether the selected records depend on where the partitions end."""
+        return self.last is not None or any(
+            position is not None and position.is_from_end for position in (self.start, self.until)
+        )
+
 
 def consume_to_end(session: Session, options: RangeOptions) -> None:
     """Print the selected records below the high watermarks that the topics have now.
@@ -86,10 +93,7 @@ def _reaches_limit_before_transactions(
     """
     from ottla.client.consuming.open_transactions import hidden_offsets
 
-    counts_from_end = options.last is not None or any(
-        position is not None and position.is_from_end for position in (options.start, options.until)
-    )
-    if session.left is None or counts_from_end or not hidden_offsets(session.cluster, ends):
+    if session.left is None or options.counts_from_end or not hidden_offsets(session.cluster, ends):
         return False
     stored = _select_stored(session, session.topics.names[0], options, None, warns=False)
     return stored.has_at_least(session.left)
@@ -127,6 +131,7 @@ def _select_stored(
 ) -> StoredRecords:
     """Return the records of a topic that the options select, below `ends` if there are any."""
     from ottla.cli.records.stored_records import StoredRecords
+    from ottla.client.consuming.open_transactions import describe_hidden
     from ottla.client.model import ISOLATION_LEVELS
     from ottla.tools.search import TopicLog
 
@@ -145,6 +150,12 @@ def _select_stored(
     if warns and start is not None and start.cursor is not None:
         for problem in log.missing_offsets(start.cursor, ranges).values():
             note(f"warning: {problem}")
+    if warns and ends is None and options.counts_from_end and log.held_back:
+        hidden = {(topic, i): range(ranges[i].stop, log.high_watermarks[i]) for i in log.held_back}
+        note(
+            f"warning: the last records may be missing, because {describe_hidden(hidden)}; "
+            "--to-end waits for it, and --isolation read_uncommitted reads past it"
+        )
     if ends is not None:
         ranges = {i: range(min(r.start, ends[topic, i]), ends[topic, i]) for i, r in ranges.items()}
     stored = StoredRecords(log, ranges, session.wanted(topic), lambda: bool(session.interrupted))

@@ -167,6 +167,18 @@ def test_following_from_behind_an_open_transaction_prints_no_earlier_record(ottl
     assert ottla("consume", "t", "--from", "2", "--timeout", "20").lines == ["second"]
 
 
+@pytest.mark.parametrize("options", ["--from -1", "--last 1 --follow"])
+def test_following_warns_if_a_transaction_hides_the_last_records(ottla, log, options):
+    command = ["consume", "t", *options.split(), "--max-messages", "1"]
+    log.hide_second_record()
+    done = ottla(*command)
+    assert done.lines == ["first"]
+    assert "warning: the last records may be missing" in done.errors
+    log.end(is_commit=True)
+    done = ottla(*command)
+    assert (done.lines, done.errors) == (["second"], "")
+
+
 @pytest.mark.parametrize("command", ["list", "show t.dlt", "retry t.dlt --dry-run"])
 def test_dead_letters_behind_an_open_transaction_are_not_left_out(ottla, monkeypatch, command):
     Log(ottla, "t.dlt", monkeypatch).hide_second_record()
