@@ -5,6 +5,7 @@ Records are written oldest first.
 
 from __future__ import annotations
 
+import logging
 import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager
@@ -15,10 +16,13 @@ from broker.web.console.listing import RecordListing
 from broker.web.console.page import Download, PageDeclaration, PageRequest, link
 from broker.web.exchange import ConcurrencyLimit
 from ottla.client.consuming.fetcher import ConsumerRecord
+from ottla.core.errors import OttlaError
 from ottla.core.text.positions import time_text
 from ottla.record.json_format import json_line, record_json
 from ottla.tools.search import Decoder, Scan
 from ottla.tools.search.json_text import is_json
+
+logger = logging.getLogger(__name__)
 
 RECORDS_PER_CHUNK: Final = 2_000
 CHUNK_BYTES: Final = 1024 * 1024
@@ -115,10 +119,17 @@ def _stream_export(
     first: bytes,
     write: Callable[[list[ConsumerRecord]], bytes],
 ) -> Iterator[bytes]:
+    def next_chunk() -> bytes:
+        return write(scan.step(RECORDS_PER_CHUNK, bytes_max=CHUNK_BYTES))
+
     with slot:
-        yield first
-        while not scan.is_done:
-            yield write(scan.step(RECORDS_PER_CHUNK, bytes_max=CHUNK_BYTES))
+        yield first + next_chunk()  # Until the first byte, a page can still show an error.
+        try:
+            while not scan.is_done:
+                yield next_chunk()
+        except OttlaError as error:
+            logger.warning("an export is incomplete, and its download fails: %s", error)
+            raise
 
 
 def _encode_json_lines(decoder: Decoder, records: list[ConsumerRecord]) -> bytes:
