@@ -12,6 +12,7 @@ from ottla.core import share_letters
 from ottla.dead_letters.expiry import Expiries
 from ottla.dead_letters.headers import dead_letter_headers
 from ottla.dead_letters.reader import Reader
+from ottla.dead_letters.redelivery import read_redelivery
 from ottla.testing import Cluster
 from tests.support.http import web
 from tests.support.shares.queue_commands import ottla
@@ -85,6 +86,15 @@ class Jobs:
 def jobs(cluster: Cluster) -> Iterator[Jobs]:
     with Admin(cluster.bootstrap) as admin:
         yield Jobs(cluster, admin)
+
+
+def test_a_retried_record_names_its_share_group(jobs: Jobs) -> None:
+    jobs.send(b"alice")
+    jobs.reject()
+    jobs.run(f"dlt retry {jobs.dead}")
+    redelivery = read_redelivery(jobs.records()[1].headers)
+    assert redelivery is not None
+    assert (redelivery.offset, redelivery.groups) == (0, [jobs.name])
 
 
 def test_a_letter_without_a_copy_keeps_waiting_if_its_topic_was_created_again(jobs: Jobs) -> None:
