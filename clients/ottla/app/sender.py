@@ -26,6 +26,7 @@ from ottla.app.environment import SHUTTING_DOWN, green_threads, watch_forks
 from ottla.app.errors import SendError, describe_delivery, describe_key
 from ottla.app.outputs import timestamp_of
 from ottla.app.records import HeaderList, Sent
+from ottla.app.send_order import QUEUE_FULL_REASON
 from ottla.app.tombstones import TombstoneGuard
 from ottla.core.errors import ConfigError
 
@@ -35,6 +36,14 @@ _GREENLET_POLL_SECONDS: Final = 0.001
 _DELIVERY_TIMEOUT_MARGIN_SECONDS: Final = 5.0
 """How long a caller waits beyond the time-out, which librdkafka normally reports."""
 _PURGE_ERRORS: Final = (KafkaError._PURGE_QUEUE, KafkaError._PURGE_INFLIGHT)
+_WITHDRAWN_TOO_REASON: Final = (
+    "all brokers are down, and the app withdrew all pending records because another one has a "
+    "schema id"
+)
+"""Why a record without a schema id fails.
+
+librdkafka purges only whole producers, and a new producer could store the record a second time.
+"""
 _PRODUCER_DEFAULTS: Final = {
     "linger.ms": 0,  # each caller waits for its record
     "message.timeout.ms": 30_000,
@@ -129,11 +138,9 @@ class Sender:
             if error is None:
                 future.set_result(Sent(topic, message.partition(), message.offset()))
             elif error.code() in _PURGE_ERRORS and withdrawals != self._withdrawals:
+                reason = WITHDRAWN_REASON if self.may_have_id(value) else _WITHDRAWN_TOO_REASON
                 # With this code, a handler's error counts as an outage.
-                fail(
-                    f"{WITHDRAWN_REASON}; the cluster may have the record",
-                    KafkaError._MSG_TIMED_OUT,
-                )
+                fail(f"{reason}; the cluster may have the record", KafkaError._MSG_TIMED_OUT)
             elif error.code() == KafkaError._PURGE_QUEUE and queued_at != self.replacements():
                 fail(f"{STALE_ID_REASON}; send the record again", error.code())
             elif error.code() == KafkaError._MSG_TIMED_OUT:
@@ -158,7 +165,7 @@ class Sender:
                     if is_reported:  # the reporting thread was faster
                         self._queued_ids.pop(future, None)
             except BufferError:
-                fail("too many records wait for the cluster; await earlier sends first")
+                fail(QUEUE_FULL_REASON)
             except KafkaException as error:
                 fail(error.args[0].str(), error.args[0].code())
             if self._wake is not None:
@@ -175,16 +182,22 @@ class Sender:
         key: bytes | None,
         headers: HeaderList | None,
         partition: int | None,
+        on_queued: Callable[[], None] = lambda: None,
     ) -> Sent:
-        """Send a record, and wait for its report. Raises SendError."""
+        """Send a record, and wait for its report. Raises SendError.
+
+        A tombstone may first wait for its check. Later records can overtake it until `on_queued`.
+        """
         loop, reported = asyncio.get_running_loop(), asyncio.Event()
 
         def wake(_: Future[Sent]) -> None:
             with suppress(RuntimeError):  # the loop is closed
                 loop.call_soon_threadsafe(reported.set)
 
-        await self._tombstones.check_in_turn(topic, value, key, partition, self._delivery_seconds)
+        if self._tombstones.applies_to(value, key, partition):
+            await self._tombstones.check_on_loop(topic, key, self._delivery_seconds)
         sent = self.send(topic, value, key, headers, partition, on_done=wake, is_checked=True)
+        on_queued()
         await reported.wait()
         return sent.result()
 

@@ -14,6 +14,7 @@ import threading
 import time
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, nullcontext
+from functools import partial
 from typing import Any, Final
 
 from confluent_kafka import KafkaError
@@ -31,6 +32,7 @@ from ottla.app.listener import Listener, is_topic_name
 from ottla.app.observer import Observer, Tracer
 from ottla.app.outputs import ANY_PARTITION, TimedHeaders
 from ottla.app.records import Headers, Key, Sent, header_list, key_bytes
+from ottla.app.send_order import SendOrder
 from ottla.app.sender import Sender, delivery_seconds
 from ottla.app.staging import Block, Send, Stage, stage_at, stage_of
 from ottla.app.telemetry import configured_tracer
@@ -64,6 +66,7 @@ class Template:
         self._destination = Destination(self, schema_registry)
         self._registry = self._destination.registry()
         self._expected_formats = ExpectedFormats()
+        self._order = SendOrder()
         self._lock = threading.RLock()  # a signal handler may send
         self._link: tuple[Connection, Sender] | None = None
         self._committer: Committer | None = None
@@ -86,33 +89,41 @@ class Template:
 
         Bytes and text are sent as they are, None as a tombstone, and other values as JSON or in
         `format`. Inside `transaction`, or a handler with `exactly_once=True`, the record joins the
-        transaction.
+        transaction. The sends of one event loop to a partition are stored in the order of their
+        calls.
         """
         began_at, replacements = time.monotonic(), self._replacements()
-        while isinstance(
-            data := self._encode(value, topic, headers, format, began_at), SchemaPending
-        ):
-            running_loop()
-            await data.wait()
+        encode_value = partial(self._encode, value, topic, headers, format, began_at)
+        data = encode_value()
         # The stage of the current transaction, or None outside transactions.
         stage = stage_at(None)
-        with self._prepare_send(
-            topic, data, key, headers, partition, timestamp_ms, stage
-        ) as record:
-            if record is None:
-                self._check_id_at_commit(stage, value, topic, format, data)
-                return Sent(topic, None, None)
-            running_loop()
-            sender = self._linked()[1]
-            try:
-                async with asyncio.timeout(sender.wait_seconds_max):
-                    sent = await sender.deliver(*record)
-            except TimeoutError:
-                raise _no_delivery_report_error(topic) from None
-            if format and data and replacements != self._replacements():
-                requests = requests_for(value, topic, format)
-                await asyncio.to_thread(self._check_stored_id, sent, data, requests)
-            return sent
+        is_staged = stage_of(stage, self, self.listeners) is not None
+        with self._order.turn(topic, is_staged=is_staged) as turn:
+            if not turn.is_first:
+                await turn.wait(self._turn_seconds_max(format))
+                if format is not None:  # the schema id may be outdated
+                    data = encode_value()
+            while isinstance(data, SchemaPending):
+                running_loop()
+                await data.wait()
+                data = encode_value()
+            with self._prepare_send(
+                topic, data, key, headers, partition, timestamp_ms, stage
+            ) as record:
+                if record is None:
+                    self._check_id_at_commit(stage, value, topic, format, data)
+                    return Sent(topic, None, None)
+                running_loop()
+                sender = self._linked()[1]
+                try:
+                    async with asyncio.timeout(sender.wait_seconds_max):
+                        sent = await sender.deliver(*record, on_queued=turn.end)
+                except TimeoutError:
+                    raise _no_delivery_report_error(topic) from None
+                if format and data and replacements != self._replacements():
+                    requests = requests_for(value, topic, format)
+                    await asyncio.to_thread(self._check_stored_id, sent, data, requests)
+                return sent
 
     def send_sync(
         self,
@@ -249,6 +260,11 @@ class Template:
                 text = f"cannot send to topic {topic}: {pending}"
                 raise SendError(text, KafkaError._MSG_TIMED_OUT) from None
             return pending
+
+    def _turn_seconds_max(self, format: Format | None) -> float | None:
+        """Return how long a send may wait for earlier sends, or None if there is no limit."""
+        seconds = delivery_seconds(self.config)
+        return max(seconds, _SCHEMA_WAIT_SECONDS_MAX) if format and seconds else seconds
 
     def _has_consumers(self) -> bool:
         """Return whether listeners run."""

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
-from weakref import WeakMethod, WeakValueDictionary
+from weakref import WeakMethod
 
 from confluent_kafka import KafkaError, KafkaException
 
@@ -44,8 +44,6 @@ class TombstoneGuard:
         self._bootstrap: str = settings.get("bootstrap.servers", "")
         self._describe = WeakMethod(describe)  # a cycle would keep the producer alive
         self._check = TombstoneCheck(partial(_connect, self._settings), SystemClock())
-        # A topic has a lock only while a coroutine holds it or waits for it.
-        self._turns: WeakValueDictionary[tuple[object, str], asyncio.Lock] = WeakValueDictionary()
 
     def applies_to(self, value: bytes | None, key: bytes | None, partition: int | None) -> bool:
         """Return whether a record is a tombstone whose partition the default hash chooses."""
@@ -59,31 +57,14 @@ class TombstoneGuard:
             time.sleep(_RETRY_SECONDS)
         _raise_if_missed(topic, key, verdict)
 
-    async def check_in_turn(
-        self,
-        topic: str,
-        value: bytes | None,
-        key: bytes | None,
-        partition: int | None,
-        seconds_max: float | None,
-    ) -> None:
-        """Check any record without blocking the loop. The caller must queue the record at once.
-
-        While a tombstone waits for a sample, later records of its topic wait too. Otherwise a new
-        value could overtake the tombstone, which would then delete that value.
-        """
-        applies = self.applies_to(value, key, partition)
-        if not applies and not self._turns:
-            return
+    async def check_on_loop(self, topic: str, key: bytes | None, seconds_max: float | None) -> None:
+        """Check a tombstone as `check` does, but without blocking the loop."""
         deadline = _deadline_after(seconds_max)
-        async with self._turns.setdefault((asyncio.get_running_loop(), topic), asyncio.Lock()):
-            if not applies:
-                return
-            verdict = self._check.known_verdict(topic)
-            while verdict is None:
-                verdict = await asyncio.to_thread(self._try_sample, topic, deadline)
-                if verdict is None:
-                    await asyncio.sleep(_RETRY_SECONDS)
+        verdict = self._check.known_verdict(topic)
+        while verdict is None:
+            verdict = await asyncio.to_thread(self._try_sample, topic, deadline)
+            if verdict is None:
+                await asyncio.sleep(_RETRY_SECONDS)
         _raise_if_missed(topic, key, verdict)
 
     def _try_sample(self, topic: str, deadline: float) -> Verdict | None:

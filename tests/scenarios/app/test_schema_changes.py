@@ -189,7 +189,7 @@ async def test_a_false_report_of_an_outage_fails_no_send(cluster, monkeypatch):
 
 @pytest.mark.parametrize("registry_is_separate", [False, True])
 @in_loop
-async def test_an_outage_fails_a_pending_send_with_an_id_and_delays_a_new_one(
+async def test_an_outage_fails_the_pending_sends_and_keeps_new_ones_in_order(
     place, registry_is_separate
 ):
     with local_registry() as registry:
@@ -198,13 +198,17 @@ async def test_an_outage_fails_a_pending_send_with_an_id_and_delays_a_new_one(
             await app.send("orders", Order(1), format=Avro())
             place.cluster.pause(1)
             pending = asyncio.create_task(app.send("orders", Order(2), format=Avro()))
+            plain = asyncio.create_task(app.send("notes", "plain"))
             await asyncio.sleep(0)
             place.cluster.kill(1)
-            with pytest.raises(SendError, match="all brokers are down"):
+            with pytest.raises(SendError, match="all brokers are down, and a record with a schema"):
                 await pending
-            later = asyncio.create_task(app.send("orders", Order(3), format=Avro()))
+            with pytest.raises(SendError, match="because another one has a schema id"):
+                await plain
+            sends = [app.send("orders", Order(n), format=Avro()) for n in range(3, 9)]
+            later = asyncio.gather(*sends, app.send("orders", b"plain"))
             await asyncio.to_thread(place.cluster.start, 1)
-            assert (await later).offset == 1
+            assert [sent.offset for sent in await later] == [1, 2, 3, 4, 5, 6, 7]
 
 
 @pytest.mark.parametrize("options", [{}, {"queue": True}], ids=str)

@@ -24,6 +24,7 @@ from ottla.app.interfaces import Services
 from ottla.app.listener import Listener
 from ottla.app.outputs import ANY_PARTITION, Output
 from ottla.app.queues.jobs import Job, retry_topic
+from ottla.app.send_order import SendOrder
 from ottla.app.sender import Sender
 from ottla.app.topics import create_dead_letter_topic
 
@@ -53,6 +54,7 @@ class QueueWriter:
         # Brokers reject and deliver whole batches. With one record in each batch, a rejection
         # identifies its record, and copies spread over all members.
         self._unbatched_sender = Sender(services.connection, {"batch.num.messages": 1})
+        self._order = SendOrder()
         self._topic_creation_lock = asyncio.Lock()
         self._created_topics: set[str] = set()
 
@@ -61,7 +63,7 @@ class QueueWriter:
         sender = self._services.sender
         replacements = sender.replacements() if sender.may_have_id(output[2]) else None
         try:
-            await sender.deliver(*output[1:])
+            await self._deliver(sender, output)
         except SendError:
             if (refusal := await self._write(output, replacements)) is not None:
                 return refusal
@@ -100,6 +102,13 @@ class QueueWriter:
     async def close(self) -> None:
         await asyncio.to_thread(self._unbatched_sender.close, 0.0)
 
+    async def _deliver(self, sender: Sender, output: Output) -> None:
+        """Send an output in its turn, so that it overtakes no tombstone. Raises SendError."""
+        with self._order.turn(output[1]) as turn:
+            if not turn.is_first:
+                await turn.wait(sender.wait_seconds_max)
+            await sender.deliver(*output[1:], on_queued=turn.end)
+
     async def _write(self, output: Output, replacements: int | None = None) -> SendError | None:
         """Write an output, with retries.
 
@@ -110,7 +119,7 @@ class QueueWriter:
             if (refusal := await self._stale_id_error(output, replacements)) is not None:
                 return refusal
             try:
-                await self._unbatched_sender.deliver(*output[1:])
+                await self._deliver(self._unbatched_sender, output)
             except SendError as error:
                 if error.code in _INVALID_RECORD_ERRORS:
                     return error
