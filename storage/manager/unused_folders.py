@@ -15,6 +15,7 @@ the names of folders and the dictionaries here.
 
 from __future__ import annotations
 
+import contextlib
 import logging
 import os
 import threading
@@ -39,6 +40,7 @@ from storage.errors import DISK_FULL_ERRNOS, OUT_OF_DESCRIPTORS_ERRNOS, NewerFor
 from storage.log.log import Log, close_together
 from storage.manager.kept_logs import open_kept_log
 from storage.manager.open_logs import FoldersAwaitingDeletion, OpenLogs, PartitionKey
+from storage.manifest.file import ManifestFile
 from storage.vfs import Vfs, read_file
 from storage.vfs.syncing import in_groups
 
@@ -103,6 +105,8 @@ class UnusedFolders:
     ) -> None:
         self.unknown: list[UnusedFolder] = []
         """Set by the broker: the folders of topics that its metadata has never named."""
+        self.has_set_aside_folders = False
+        """Whether the last `find_set_aside` has found any folder."""
         self.on_displaced: Callable[[], object] = lambda: None
         """Called in any thread when a folder was renamed because another topic needs its name."""
         self._directories = directories
@@ -286,6 +290,32 @@ class UnusedFolders:
                     unused.append(UnusedFolder(directory, path, "", partition, topic_id))
         return unused
 
+    def find_set_aside(self) -> list[UnusedFolder]:
+        """Return the -stray, -damaged and -diverged folders of the online directories. Blocks.
+
+        An unreadable folder is left out, and does not take its directory offline.
+        """
+        found = []
+        for directory in self._directories:
+            entries: list[str] = []
+            if not (directory.offline or directory.is_hanging):
+                with contextlib.suppress(OSError):
+                    entries = sorted(self._vfs.listdir(directory.path))
+            for name in entries:
+                if (parsed := names.parse_set_aside_folder_name(name)) is not None:
+                    path = os.path.join(directory.path, name)
+                    with contextlib.suppress(OSError, NewerFormat):
+                        topic_id = self._set_aside_topic_id(path)
+                        found.append(UnusedFolder(directory, path, *parsed, topic_id))
+        self.has_set_aside_folders = bool(found)
+        return found
+
+    def _set_aside_topic_id(self, path: str) -> Uuid:
+        """Return a set-aside folder's topic id, or nil if its files name none or disagree."""
+        manifest = ManifestFile(self._vfs, path).read()
+        topic_ids = {self._topic_id(path), manifest.topic_id if manifest else NIL_UUID} - {NIL_UUID}
+        return topic_ids.pop() if len(topic_ids) == 1 else NIL_UUID
+
     def _list_unused_in(self, directory: LogDirectory) -> Iterator[UnusedFolder]:
         open_paths = {log.folder for log in (*self._logs.all(), *self._deleted.copy())}
         for topic, partition in self._folders.list_partitions(directory):
@@ -419,7 +449,7 @@ class UnusedFolders:
         self._change_folder_if_unused(folder, rename_for_deletion)
 
     def set_aside(self, folder: UnusedFolder, why: str) -> None:
-        """Rename a folder to end in -stray. It is never opened or removed."""
+        """Rename a folder to end in -stray. It is never opened as a log again."""
 
         def rename_to_stray(folder: UnusedFolder) -> None:
             path = self._folders.rename(
@@ -429,6 +459,21 @@ class UnusedFolders:
             logger.warning("%s is renamed to %s: %s", folder.path, path, why)
 
         self._change_folder_if_unused(folder, rename_to_stray)
+
+    def remove_set_aside(self, folder: UnusedFolder, why: str) -> None:
+        """Rename a set-aside folder, so that housekeeping removes it.
+
+        The checkpoints stay, because they belong to the replica that has replaced the folder.
+        """
+        try:
+            path = self._folders.rename(
+                folder.path, folder.topic, folder.partition, names.DELETE_FOLDER_SUFFIX
+            )
+        except OSError as error:
+            logger.warning("%s could not be removed: %s", folder.path, error)
+            return
+        self._retired.add(self._clock.now_ms(), path)
+        logger.warning("%s is removed: %s", folder.path, why)
 
     def unlink_removed(self) -> None:
         """Remove the files of the folders that are due, before housekeeping does. Blocks."""

@@ -2,12 +2,13 @@
 
 What happens to such a folder depends on the cluster metadata:
 
-- If the topic is permanently deleted, the folder is removed.
+- If the topic is permanently deleted (*purged*), the folder is removed. So are the topic's folders
+  that end in `-stray`, `-damaged` or `-diverged`.
 - If the topic can still be undeleted, the folder is *kept*: it gets the suffix `-kept`. When a disk
   is nearly out of bytes or inodes, kept folders are removed, starting with the topic that was
   deleted first.
 - If the partition has moved to other brokers, the folder gets the suffix `-stray`. The broker never
-  opens or removes a folder with that suffix.
+  opens it again. broker/repair/set_aside_review.py removes it once its records are deleted.
 - If the metadata does not know the topic, the folder stays and is reported to the operator. It
   becomes `-stray` if a new topic of the same name needs the folder's path. A `-kept` folder of an
   unknown topic becomes `-stray` at once.
@@ -106,6 +107,14 @@ class FolderCleanup:
             if number % FOLDERS_PER_TURN == 0:
                 await asyncio.sleep(0)
         self._unused.unknown = unknown
+        await self._remove_set_aside_folders_of_purged_topics()
+
+    async def _remove_set_aside_folders_of_purged_topics(self) -> None:
+        for folder in await asyncio.to_thread(self._unused.find_set_aside):
+            deleted = self._metadata.state.deleted_topics.get(folder.topic_id)
+            if deleted is not None and deleted.undeletion is None:
+                reason = "its topic is purged"
+                await asyncio.to_thread(self._unused.remove_set_aside, folder, reason)
 
     def _folder_status(self, folder: UnusedFolder) -> FolderStatus:
         return folder_status_of(self._metadata.state, self._node_id, *folder.key)

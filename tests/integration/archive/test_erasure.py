@@ -11,6 +11,7 @@ from pathlib import Path
 
 import confluent_kafka
 
+from ottla.client import Admin
 from ottla.testing import Cluster
 from tests.support.cluster.code_blocks import blocks
 from tests.support.cluster.shell import BIN, User
@@ -121,3 +122,28 @@ def test_the_page_on_erasure_leaves_no_byte_of_the_customer(tmp_path: Path) -> N
                 assert run(f"ottla consume {name} --to-end") == kept
         assert cluster.stop_all()
         run("ottla log verify --deep --compare node-*/log", cluster.directory)
+
+
+def test_a_purge_erases_the_copy_of_a_broker_that_was_down_during_a_move() -> None:
+    with Cluster(brokers=3) as cluster, Admin(cluster.address(1)) as admin:
+
+        def move(*replicas: int) -> None:
+            admin.alter_reassignments({("people", 0): [*replicas]})
+            wait_until(
+                lambda: (*admin.describe_topic("people").partitions[0].replicas,) == replicas
+            )
+
+        admin.create_topic("people", partitions=1, replication_factor=2)
+        move(1, 3)
+        cluster.send("people", SECRET)
+        cluster.stop(3)
+        move(1, 2)
+        cluster.start(3)
+        wait_until(lambda: any("-stray/" in p for p in files_with_customer(cluster.directory)))
+        admin.delete_topic("people")
+
+        def is_erased() -> bool:
+            cluster.advance(days=1)
+            return not files_with_customer(cluster.directory)
+
+        wait_until(is_erased)

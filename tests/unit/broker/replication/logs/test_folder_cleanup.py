@@ -20,6 +20,7 @@ from controller.generated import metadata_pb2 as pb
 from controller.metadata.codec import decode_snapshot, encode_snapshot
 from ottla.core.health.problems import ProblemKind
 from ottla.protocol.extensions.deleted_topics import deleted_name
+from storage import names
 from storage.directories.directory import StopState
 from storage.log.log import Log
 from storage.vfs.interface import FileSystemCapacity, InodeCounts
@@ -311,3 +312,43 @@ async def test_a_disk_that_runs_out_of_inodes_loses_the_oldest_deleted_topic(
         await async_wait_until(lambda: node.folders() == ["b-0-kept"])
         await asyncio.sleep(0.05)
         assert node.folders() == ["b-0-kept"]
+
+
+async def with_set_aside_folder(node: StoredNode, name: str, ending: str) -> bytes:
+    topic_id = await node.filled(name=name)
+    new_name = names.retired_folder_name(name, 0, bytes(16), ending)
+    node.disk.vfs.rename(f"/data/{name}-0", f"/data/{new_name}")
+    return topic_id
+
+
+@pytest.mark.parametrize("ending", ["-stray", "-damaged", "-diverged"])
+@in_loop
+async def test_a_set_aside_folder_stays_until_its_topic_is_purged(ending: str) -> None:
+    node = StoredNode()
+    await with_set_aside_folder(node, "z", ending)
+    topic_id = await with_set_aside_folder(node, "t", ending)
+    node.delete()
+    node.delete("z", undelete_ms=0)  # while the broker is down
+    async with node.running() as broker:
+        await async_wait_until(lambda: f"z-0{ending}" not in node.folders())
+        assert f"t-0{ending}" in node.folders()
+        node.delete(deleted_name("t", topic_id))
+        broker.learn()
+        await async_wait_until(lambda: f"t-0{ending}" not in node.folders())
+        await do_round(node.disk.manager.housekeeping)
+        assert not [name for name in node.folders() if name.endswith(ending)]
+
+
+@in_loop
+async def test_a_set_aside_folder_of_an_unknown_topic_survives_the_purge_of_its_name() -> None:
+    node = StoredNode()
+    await with_set_aside_folder(node, "t", "-stray")
+    node.cluster = Cluster(2, level=27, min_insync=1)
+    node.cluster.fence(2)  # so that the new topics have other ids
+    await with_set_aside_folder(node, "z", "-stray")
+    node.cluster.topic("t", [1])
+    node.delete(undelete_ms=0)
+    node.delete("z", undelete_ms=0)
+    async with node.running():
+        await async_wait_until(lambda: "z-0-stray" not in node.folders())
+        assert "t-0-stray" in node.folders()
