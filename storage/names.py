@@ -3,7 +3,8 @@
 TOPIC-PARTITION/                     a log
 TOPIC-PARTITION.HEX-delete/          a deleted log, until its files are unlinked
 TOPIC-PARTITION.ID-kept/             a log of a deleted topic that can be undeleted (not in Kafka)
-TOPIC-PARTITION.HEX-stray/           a log that has moved away, or was in the way of another
+TOPIC-PARTITION.HEX-stray/           a log that has moved away, or was in the way of another. It
+                                     does not expire if it contains the empty file `keep`
 TOPIC-PARTITION.HEX-damaged/         a damaged log that was copied from its leader again, or was
                                      given up: it then contains the empty file `loss-accepted`
 TOPIC-PARTITION.HEX-diverged/        a log with committed records that its leader lacked
@@ -60,6 +61,7 @@ TEMPORARY_SUFFIX = ".tmp"
 UNCLEAN_MARKER = "unclean"
 MOVING_MARKER = "moving"
 LOSS_ACCEPTED_MARKER = "loss-accepted"
+KEEP_MARKER = "keep"
 MANIFEST_FILE = "manifest"
 PARTITION_METADATA = "partition.metadata"
 META_PROPERTIES = "meta.properties"

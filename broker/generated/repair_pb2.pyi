@@ -57,10 +57,13 @@ class Request(_message.Message):
     GIVEN_UP_FIELD_NUMBER: _builtins.int
     DESCRIBE_FIELD_NUMBER: _builtins.int
     READ_SET_ASIDE_FIELD_NUMBER: _builtins.int
+    DESCRIBE_LEADER_FIELD_NUMBER: _builtins.int
     topic_id: _builtins.bytes
     partition: _builtins.int
     describe: _builtins.bool
     """The response is the Offsets of the receiver's log."""
+    describe_leader: _builtins.bool
+    """The response is a LeaderLog. From metadata.version 33 on."""
     @_builtins.property
     def read(self) -> Global___Read:
         """The response is a Copy."""
@@ -87,16 +90,61 @@ class Request(_message.Message):
         given_up: Global___Offsets | None = ...,
         describe: _builtins.bool = ...,
         read_set_aside: Global___Read | None = ...,
+        describe_leader: _builtins.bool = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["describe", b"describe", "give_up", b"give_up", "given_up", b"given_up", "kind", b"kind", "read", b"read", "read_set_aside", b"read_set_aside"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["describe", b"describe", "describe_leader", b"describe_leader", "give_up", b"give_up", "given_up", b"given_up", "kind", b"kind", "read", b"read", "read_set_aside", b"read_set_aside"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["describe", b"describe", "give_up", b"give_up", "given_up", b"given_up", "kind", b"kind", "partition", b"partition", "read", b"read", "read_set_aside", b"read_set_aside", "topic_id", b"topic_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["describe", b"describe", "describe_leader", b"describe_leader", "give_up", b"give_up", "given_up", b"given_up", "kind", b"kind", "partition", b"partition", "read", b"read", "read_set_aside", b"read_set_aside", "topic_id", b"topic_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["read", "give_up", "given_up", "describe", "read_set_aside"]  # noqa: Y015
+    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["read", "give_up", "given_up", "describe", "read_set_aside", "describe_leader"]  # noqa: Y015
     _WhichOneofArgType_kind: _TypeAlias = _typing.Literal["kind", b"kind"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_kind) -> _WhichOneofReturnType_kind | None: ...
 
 Global___Request: _TypeAlias = Request  # noqa: Y015
+
+@_typing.final
+class LeaderLog(_message.Message):
+    """What a broker needs of a partition's leader to review its set-aside folders."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    LEADER_EPOCH_FIELD_NUMBER: _builtins.int
+    DELETED_BELOW_FIELD_NUMBER: _builtins.int
+    LOG_START_OFFSET_FIELD_NUMBER: _builtins.int
+    HIGH_WATERMARK_FIELD_NUMBER: _builtins.int
+    HAS_GAP_FIELD_NUMBER: _builtins.int
+    IS_DAMAGED_FIELD_NUMBER: _builtins.int
+    COMPACTS_FIELD_NUMBER: _builtins.int
+    IS_TIERED_FIELD_NUMBER: _builtins.int
+    leader_epoch: _builtins.int
+    deleted_below: _builtins.int
+    """All records below it were deleted on purpose, also from the archive of a tiered topic."""
+    log_start_offset: _builtins.int
+    high_watermark: _builtins.int
+    has_gap: _builtins.bool
+    """The log has skipped offsets after a loss, or is about to."""
+    is_damaged: _builtins.bool
+    compacts: _builtins.bool
+    is_tiered: _builtins.bool
+    def __init__(
+        self,
+        *,
+        leader_epoch: _builtins.int = ...,
+        deleted_below: _builtins.int = ...,
+        log_start_offset: _builtins.int = ...,
+        high_watermark: _builtins.int = ...,
+        has_gap: _builtins.bool = ...,
+        is_damaged: _builtins.bool = ...,
+        compacts: _builtins.bool = ...,
+        is_tiered: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["compacts", b"compacts", "deleted_below", b"deleted_below", "has_gap", b"has_gap", "high_watermark", b"high_watermark", "is_damaged", b"is_damaged", "is_tiered", b"is_tiered", "leader_epoch", b"leader_epoch", "log_start_offset", b"log_start_offset"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___LeaderLog: _TypeAlias = LeaderLog  # noqa: Y015
 
 @_typing.final
 class Offsets(_message.Message):

@@ -16,6 +16,7 @@ from broker.repair.giving_up import LostOffsetsReplacer
 from broker.repair.leader_log_checks import LeaderLogChecks
 from broker.repair.log_source import read_copy
 from broker.repair.repairer import Repairer
+from broker.repair.set_aside_review import SetAsideReview, describe_leader
 from broker.repair.set_aside_source import SetAsideSource
 from broker.repair.sources import REPLICA_TIMEOUT_MS, RepairSources
 from broker.repair.status import RangeStatus
@@ -60,6 +61,9 @@ class RepairService:
         self._verifier = ReplicaRemovalVerifier(
             replicas, metadata, sources, self._repairer, clock, release
         )
+        self.set_aside_review = SetAsideReview(
+            node_id, replicas.log_manager, metadata, transport, self.serve
+        )
         self.counts = self._repairer.counts
         self.needed = self._verifier.needed
 
@@ -69,6 +73,7 @@ class RepairService:
             group.create_task(self._repairer.run())
             group.create_task(self._checks.run())
             group.create_task(self._verifier.run())
+            group.create_task(self.set_aside_review.run())
 
     def ranges(self) -> list[RangeStatus]:
         """Return the damaged ranges of this broker's replicas."""
@@ -117,6 +122,8 @@ class RepairService:
         if kind in ("read", "read_set_aside"):
             return await self._serve_read(request)
         replica = self._replicas.partition_by_id(request.topic_id, request.partition)
+        if kind == "describe_leader":
+            return describe_leader(replica).SerializeToString()
         if kind == "describe":
             log_offsets = Offsets(
                 base_offset=replica.log_start_offset, end_offset=replica.log_end_offset

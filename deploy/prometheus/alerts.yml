@@ -287,7 +287,7 @@ groups:
         expr: ottla_node_problem{kind="bytes_set_aside"} == 1
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} keeps damaged bytes that were cut off a log, or given up"
+          summary: "{{ $labels.instance }} keeps damaged bytes, or an old copy of a log, outside its logs"
           remedy: "Check that the partition had another in-sync replica; then delete the files that 'ottla doctor' names."
           procedure: "docs/operate/damage.md#a-start-has-set-bytes-aside"
 

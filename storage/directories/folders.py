@@ -281,6 +281,8 @@ class DivergedFolders:
         self._vfs = vfs
         self._names: dict[LogDirectory, set[str]] = {}
         """The names of the diverged folders, for each directory that could be listed."""
+        self.findings: dict[str, str] = {}
+        """Set by the broker: what the comparison with the partition's leader has found, by path."""
         for directory in directories:
             if directory.offline:
                 continue
@@ -330,9 +332,10 @@ class DivergedFolders:
             paths = [*dropwhile(lambda path: not self._vfs.is_dir(path), paths)]
         if paths:
             more = f", and so may {named('other folder', paths[1:])}" if paths[1:] else ""
+            finding = f" ({text})" if (text := self.findings.get(paths[0])) else ""
             yield Problem.with_steps(
                 ProblemKind.LOG_SET_ASIDE,
-                f"{paths[0]} may have committed records that its partition lacks{more}",
+                f"{paths[0]} may have committed records that its partition lacks{finding}{more}",
                 *self._operator_steps(paths[0]),
             )
 

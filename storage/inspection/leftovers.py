@@ -106,13 +106,13 @@ def leftover_files_of_directory(found: Collection[str]) -> Iterator[LeftoverFile
         elif name.endswith(names.KEPT_FOLDER_SUFFIX):
             yield Severity.INFO, name, "a log of a deleted topic; kept while it can be undeleted"
         elif name.endswith(names.STRAY_FOLDER_SUFFIX):
-            what = "a log whose topic is not in the cluster's metadata; never opened or removed"
+            what = "a log that has moved away, or whose topic is unknown; never opened"
             yield Severity.WARNING, name, what
         elif name.endswith(names.DAMAGED_FOLDER_SUFFIX):
             what = "a damaged log that was copied from its leader again, or given up; never opened"
             yield Severity.WARNING, name, what
         elif name.endswith(names.DIVERGED_FOLDER_SUFFIX):
-            what = "a log with committed records that its leader lacked; never opened or removed"
+            what = "a log with committed records that its leader lacked; never opened"
             yield Severity.WARNING, name, what
         elif name.startswith(f"{names.CHECKPOINTS_FOLDER}.damaged"):
             yield Severity.WARNING, name, "damaged checkpoints, moved aside; never opened again"

@@ -6,7 +6,7 @@ ends in -stray may be the only copy of its records: its topic may be unknown, or
 have continued without it. The folder is *redundant* only if the broker's open log of that partition
 starts at or before the folder's first offset, has no damage, and has committed the folder's last
 batch. Comparing that one batch is enough: two logs with the same batch at one offset and leader
-epoch are equal up to there.
+epoch are equal up to there. The broker also compares folders with leaders on other brokers.
 """
 
 from __future__ import annotations
@@ -77,6 +77,8 @@ class LeftoverDiskUsage:
         self._threads = threads
         self._vfs = vfs
         self._surveys: dict[LogDirectory, _DirectoryUsage] = {}
+        self.redundant_paths: set[str] = set()
+        """Set by the broker: the folders all of whose records the partition's leader has."""
 
     def set_aside(self, directory: LogDirectory) -> list[SetAsideFolder]:
         """Return the set-aside folders that the last survey of the directory has found."""

@@ -359,6 +359,7 @@ class BrokerRole:
                 from broker.api.handlers.calls.scrub import damaged_range_problems
 
                 yield from damaged_range_problems(ranges)
+            yield from broker.repair.set_aside_review.problems()
             yield from scrubber.problems(parts.settings.node_id)
 
         scrubber.other_files = scrub_other_files

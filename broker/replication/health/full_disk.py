@@ -139,7 +139,8 @@ class _DiskSpaceAdvisor:
         for folder in sorted(folders, key=lambda folder: -folder.size_bytes):
             (
                 self._redundant_folders
-                if leftovers.is_covered_by_open_log(folder)
+                if folder.path in leftovers.redundant_paths
+                or leftovers.is_covered_by_open_log(folder)
                 else self._possibly_unique_folders
             ).append(folder)
 

@@ -2,19 +2,16 @@
 
 from __future__ import annotations
 
-import shutil
 import time
 
 from ottla.client.inspection.demotion import set_flag
 from ottla.core.configs.broker_configs import DRAINED, HEALING_PAUSED
 from ottla.core.errors import OttlaError
 from ottla.protocol.calls.moves import Goal
-from storage.names import STRAY_FOLDER_SUFFIX
 from tests.chaos.clients import CLIENT_LOG
 from tests.chaos.year.model import LOCAL, PROFILES, TIERED
 from tests.chaos.year.operations import Year
 from tests.chaos.year.reading import retry
-from tests.support.cluster.operating import log_directory
 
 ACTIONS = 4
 """While the node is down, and again after its start."""
@@ -42,19 +39,8 @@ def move_carelessly(year: Year, node: int) -> None:
     for one in cluster.node_ids:
         retry(lambda one=one: set_flag(admin, one, DRAINED, is_set=False))
     year.assign(before)
-    _delete_stray_folders(year, node)
-
-
-def _delete_stray_folders(year: Year, node: int) -> None:
-    """Delete the replicas that moved away while the node was down, once no damage is left.
-
-    A broker keeps them for repairs. docs/operate/moving.md leaves this step to the operator.
-    """
     year.wait_in_sync()
     year.scrub()
-    for folder in log_directory(year.cluster, node).glob(f"*{STRAY_FOLDER_SUFFIX}"):
-        CLIENT_LOG.info("the operator deletes %s", folder)
-        shutil.rmtree(folder)
 
 
 def _act(year: Year) -> None:

@@ -45,7 +45,7 @@ def test_in_a_log(name: str, severity: str, fate: str) -> None:
     ("name", "fate"),
     [
         ("orders-0.ab-delete", "removed at the next start"),
-        ("orders-0.ab-stray", "never opened or removed"),
+        ("orders-0.ab-stray", "never opened"),
         ("orders-0.ab-damaged", "copied from its leader again"),
         ("checkpoints.lmdb.damaged.2", "never opened again"),
         ("recovery-point-offset-checkpoint", "a file of Apache Kafka"),

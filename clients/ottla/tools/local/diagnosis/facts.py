@@ -237,9 +237,10 @@ def is_about_rescued_logs(problem: ReportedProblem) -> bool:
 
 
 def is_about_given_up_bytes(problem: ReportedProblem) -> bool:
-    """Return whether a broker only names the files that `ottla scrub give-up` has left.
+    """Return whether a broker only names the files that `ottla scrub give-up` has left, or
+    stray folders whose records their partitions have.
 
-    They have no readable record, so their remedy is the only one of its kind that saves nothing.
+    No record is at risk, so their remedy is the only one of its kind that saves nothing.
     """
     actions = [step.action for step in problem.steps]
     return problem.kind == ProblemKind.BYTES_SET_ASIDE.value and actions == [Action.DELETE_FILES]
