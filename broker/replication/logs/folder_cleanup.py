@@ -69,8 +69,12 @@ def folder_status_of(state: ClusterState, node_id: int, topic_id: Uuid, index: i
     if topic_id not in state.deleted_topics:
         return FolderStatus.UNKNOWN
     partitions = state.deleted_partitions.get(topic_id, ())
-    is_ours = index < len(partitions) and node_id in partitions[index].replicas
-    return FolderStatus.RESTORABLE if is_ours else FolderStatus.DELETED
+    if index < len(partitions):
+        if node_id in partitions[index].replicas:
+            return FolderStatus.RESTORABLE
+        if node_id in partitions[index].given_up_replicas:
+            return FolderStatus.GIVEN_UP
+    return FolderStatus.DELETED
 
 
 class FolderCleanup:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
 import pytest
@@ -352,3 +352,16 @@ async def test_a_set_aside_folder_of_an_unknown_topic_survives_the_purge_of_its_
     async with node.running():
         await async_wait_until(lambda: "z-0-stray" not in node.folders())
         assert "t-0-stray" in node.folders()
+
+
+@in_loop
+async def test_a_given_up_replica_stays_while_its_topic_can_be_undeleted() -> None:
+    node = StoredNode()
+    topic_id = await node.filled()
+    node.delete()
+    partitions = node.cluster.state.deleted_partitions
+    moved = replace(partitions[topic_id][0], replicas=(2,), given_up_replicas=(1,))
+    partitions[topic_id] = (moved,)
+    async with node.running():
+        await async_wait_until(lambda: node.folders() != ["t-0"])
+        assert node.folders() == ["t-0-stray"]
