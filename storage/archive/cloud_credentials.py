@@ -15,6 +15,7 @@ from __future__ import annotations
 import configparser
 import json
 import os
+import shlex
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
@@ -22,12 +23,15 @@ from typing import Final
 from storage.archive.store import StoreError
 
 EnvironmentVariables = Mapping[str, str]
+type _Sections = Mapping[str, Mapping[str, str]]
+"""The sections of one of AWS's files, by their titles."""
 
 ENDPOINT_VARIABLES: Final = {
     "s3": ("AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_ENDPOINT"),
     "gs": ("GOOGLE_BASE_URL",),
     "az": ("AZURE_STORAGE_ENDPOINT", "AZURE_ENDPOINT"),
 }
+_AWS_PROFILE_VARIABLES: Final = ("AWS_PROFILE", "AWS_DEFAULT_PROFILE")
 _AWS_KEY_VARIABLES: Final = ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY")
 _AWS_SESSION_VARIABLES: Final = (*_AWS_KEY_VARIABLES, "AWS_SESSION_TOKEN")
 _AWS_WEB_IDENTITY_VARIABLES: Final = ("AWS_WEB_IDENTITY_TOKEN_FILE", "AWS_ROLE_ARN")
@@ -98,21 +102,22 @@ def aws_settings(variables: EnvironmentVariables) -> dict[str, str]:
     the container, the machine.
     """
     has_keys = bool(first_nonempty_variable(variables, *_AWS_SESSION_VARIABLES))
-    name = first_nonempty_variable(variables, "AWS_PROFILE", "AWS_DEFAULT_PROFILE") or "default"
+    named_profile = first_nonempty_variable(variables, *_AWS_PROFILE_VARIABLES)
+    name = named_profile or "default"
     named_file = variables.get("AWS_SHARED_CREDENTIALS_FILE")
-    is_named = named_file or first_nonempty_variable(
-        variables, "AWS_PROFILE", "AWS_DEFAULT_PROFILE"
-    )
+    is_named = named_file or named_profile
     # Whether the keys are to come from a profile.
     is_needed = not has_keys and bool(
         is_named or not first_nonempty_variable(variables, *_AWS_WEB_IDENTITY_VARIABLES)
     )
-    config = _read_sections(variables.get("AWS_CONFIG_FILE"), "config", is_needed=is_needed)
-    profile = {
-        **config.get(f"profile {name}", {}),
-        **(config.get(name, {}) if name == "default" else {}),
-        **_read_sections(named_file, "credentials", is_needed=is_needed).get(name, {}),
-    }
+    endpoint = first_nonempty_variable(variables, *ENDPOINT_VARIABLES["s3"])
+    needs_files = is_needed or not endpoint  # a file that cannot be read may name a server
+    config = _read_sections(variables.get("AWS_CONFIG_FILE"), "config", is_needed=needs_files)
+    credentials = _read_sections(named_file, "credentials", is_needed=needs_files)
+    sections = _find_sections(config, "profile", name)
+    if name in credentials:
+        sections.append(credentials[name])
+    profile = _merge(sections)
     settings = _read_profile_access_keys(name, profile) if is_needed else {}
     if has_keys:
         _require_variables(variables, *_AWS_KEY_VARIABLES)
@@ -122,9 +127,14 @@ def aws_settings(variables: EnvironmentVariables) -> dict[str, str]:
     settings = settings or _aws_identity_settings(variables)
     if not first_nonempty_variable(variables, "AWS_REGION", "AWS_DEFAULT_REGION"):
         settings["region"] = profile.get("region", "")
-    settings["endpoint"] = first_nonempty_variable(
-        variables, *ENDPOINT_VARIABLES["s3"]
-    ) or _profile_endpoint(name, profile, config, variables)
+    if named_profile and not sections and not endpoint:
+        raise StoreError(
+            f"AWS_PROFILE names the profile '{name}', which does not exist; create the profile, "
+            f"remove the variable, or {_AWS_ENDPOINT_REMEDY}"
+        )
+    settings["endpoint"] = endpoint or _profile_endpoint(name, profile, config, variables)
+    if not settings["endpoint"]:
+        _refuse_overlooked_server(config, credentials, variables)
     if "AWS_ENDPOINT_URL_S3" in variables:  # obstore prefers this variable even if it is empty
         settings["aws_endpoint_url_s3"] = settings["endpoint"]
     return {key: value for key, value in settings.items() if value}
@@ -133,29 +143,22 @@ def aws_settings(variables: EnvironmentVariables) -> dict[str, str]:
 def _profile_endpoint(
     name: str,
     profile: Mapping[str, str],
-    config: Mapping[str, Mapping[str, str]],
+    config: _Sections,
     variables: EnvironmentVariables,
 ) -> str:
     """Return the S3 server that a profile names, or "" for Amazon's.
 
-    Precedence: its `services` section, its `endpoint_url`, its blocks `s3` and `s3api`. Raises
-    StoreError if it is unclear which server the operator means.
+    Raises StoreError if it is unclear which server the operator means.
     """
-    services: Mapping[str, str] = {}
     if services_name := profile.get("services"):
-        services = config.get(f"services {services_name}", {})
+        services = _merge(_find_sections(config, "services", services_name))
         # AWS's tools ignore an `endpoint_url` that is not indented below a service.
         if not services or "endpoint_url" in services:
             raise StoreError(
                 f"the AWS profile '{name}' names [services {services_name}], which is missing, or "
                 f"has an endpoint_url that is not indented; correct it, or {_AWS_ENDPOINT_REMEDY}"
             )
-    endpoint = (
-        _endpoint_in_block(services.get("s3", ""))
-        or profile.get("endpoint_url")
-        or _endpoint_in_block(profile.get("s3", ""))
-        or _endpoint_in_block(profile.get("s3api", ""))
-    )
+    endpoint = _endpoint_in_section(profile, config)
     if not endpoint:
         _refuse_unsupported_variables(
             variables, "AWS_S3_ENDPOINT", "AWS_S3_ENDPOINT_URL", remedy=_AWS_ENDPOINT_REMEDY
@@ -170,16 +173,73 @@ def _profile_endpoint(
     return endpoint
 
 
+def _refuse_overlooked_server(
+    config: _Sections, credentials: _Sections, variables: EnvironmentVariables
+) -> None:
+    """Raise StoreError if a section that the operator may mean names a server.
+
+    Call this before choosing Amazon's server. It finds a title in the form of the other file, a
+    title with wrong quotes, and the key `endpoint-url`. AWS's tools disagree on which of the two
+    variables names the profile, so both count.
+    """
+    names = {first_nonempty_variable(variables, variable) for variable in _AWS_PROFILE_VARIABLES}
+    names = names - {""} or {"default"}
+    for title, section in (*config.items(), *credentials.items()):
+        words = " ".join(title.replace('"', " ").replace("'", " ").split())
+        if words.removeprefix("profile ") in names and (
+            _endpoint_in_section(section, config) or section.get("endpoint-url")
+        ):
+            raise StoreError(
+                f"the section [{title}] of AWS's files names a server, but the profile in use has "
+                f"no endpoint_url; correct the title or the key, or {_AWS_ENDPOINT_REMEDY}"
+            )
+
+
+def _endpoint_in_section(profile: Mapping[str, str], config: _Sections) -> str:
+    """Return the S3 server in a profile's section, or "" if there is none.
+
+    Precedence: its `services` section, its `endpoint_url`, its blocks `s3` and `s3api`.
+    """
+    services = _merge(_find_sections(config, "services", profile.get("services", "")))
+    return (
+        _endpoint_in_block(services.get("s3", ""))
+        or profile.get("endpoint_url")
+        or _endpoint_in_block(profile.get("s3", ""))
+        or _endpoint_in_block(profile.get("s3api", ""))
+    )
+
+
 def _endpoint_in_block(block: str) -> str:
     """Return the `endpoint_url` among the indented lines that follow a line such as `s3 =`."""
     lines = (line.partition("=") for line in block.splitlines())
     return {key.strip().lower(): value.strip() for key, _, value in lines}.get("endpoint_url", "")
 
 
+def _find_sections(config: _Sections, kind: str, name: str) -> list[Mapping[str, str]]:
+    """Return the sections of the config file with a title such as `[profile 'my store']`.
+
+    AWS's tools split a title as a shell does (botocore/configloader.py).
+    """
+    sections = []
+    for title, section in config.items():
+        try:
+            words = ["profile", title] if title == "default" else shlex.split(title)
+        except ValueError:  # a quote is not closed
+            continue
+        if words == [kind, name]:
+            sections.append(section)
+    return sections
+
+
+def _merge(sections: list[Mapping[str, str]]) -> dict[str, str]:
+    """Return the keys of all sections. A later section takes precedence."""
+    return {key: value for section in sections for key, value in section.items()}
+
+
 def _read_sections(
     configured_path: str | None, default_file_name: str, *, is_needed: bool
 ) -> dict[str, dict[str, str]]:
-    path = os.path.expanduser(configured_path or f"~/.aws/{default_file_name}")
+    path = os.path.expanduser(os.path.expandvars(configured_path or f"~/.aws/{default_file_name}"))
     parser = configparser.RawConfigParser(strict=False)
     try:
         parser.read_string(Path(path).read_text("utf-8"))
