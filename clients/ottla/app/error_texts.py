@@ -6,7 +6,8 @@ keeps only the parts that come from the program, and writes "…" for the rest:
 
 - the *phrases*, which are the string literals of the function that raised the error;
 - the names of the listener's types and of their fields;
-- what Python, pydantic, msgspec and the operating system report about an error's kind and place.
+- what Python, pydantic, msgspec, a database and the operating system report about an error's kind
+  and place.
 
 Ottla's errors about the cluster and librdkafka's errors stay whole. Dead letters do not use this
 module. `OTTLA_LOG_RECORD_CONTENT=true` switches it off.
@@ -26,7 +27,8 @@ from types import CodeType, ModuleType
 from typing import TYPE_CHECKING, Any, Final, get_args, get_type_hints
 
 import msgspec
-from confluent_kafka import KafkaException
+from confluent_kafka import KafkaError, KafkaException
+from confluent_kafka.serialization import SerializationError
 
 from ottla.app.errors import (
     EncodeError,
@@ -37,6 +39,7 @@ from ottla.app.errors import (
     reason,
 )
 from ottla.app.log import printable
+from ottla.core.errors import OttlaError
 from ottla.core.text.redaction import without_secrets
 
 if TYPE_CHECKING:
@@ -65,6 +68,13 @@ _MSGSPEC_PROBLEM_PATTERN: Final = re.compile(
 _ZERO_DIVISION_PATTERN: Final = re.compile(
     r"((float|integer|complex|floor|division|or|modulo) )+by zero"
 )
+_DATABASE_CODE_PATTERN: Final = re.compile(r"[0-9A-Z]{5}|SQLITE_[A-Z_]+")
+_DATABASE_PROBLEM_PATTERN: Final = re.compile(
+    r"no such (table|column)|database is locked|unable to open database file|permission denied"
+    r"|password authentication failed|Connection refused|failed to resolve host"
+    r"|server closed the connection|too many clients|does not exist|Could not decode to UTF-8"
+)
+"""Fixed texts of SQLite and PostgreSQL. Their codes are too general, or a failed login has none."""
 _PYDANTIC_PROBLEMS: Final = {
     "assertion_error": "An assertion of a validator failed",
     "enum": "Input should be a member of the enum",
@@ -155,6 +165,8 @@ def _message(error: BaseException, names: frozenset[str], causes_left: int) -> s
         return str(error)
     if isinstance(error, AttributeError | NameError) and (text := _missing_name(error, names)):
         return text
+    if text := _database_message(error):
+        return text
     pydantic = sys.modules.get("pydantic_core")
     if pydantic is not None and isinstance(error, pydantic.ValidationError):
         return _pydantic_message(error, names)
@@ -178,11 +190,34 @@ def _message(error: BaseException, names: frozenset[str], causes_left: int) -> s
 
 def _is_about_cluster(error: BaseException) -> bool:
     """Return whether Ottla or librdkafka wrote the message, without looking at a record."""
-    if isinstance(error, KafkaException | SchemaRefusedError):
+    if isinstance(error, SchemaRefusedError):
         return True
-    return type(error).__module__.startswith("ottla.") and not isinstance(
-        error, Reject | UndecodableError | EncodeError | ValueError | TypeError
+    if isinstance(error, KafkaException):
+        # The errors of confluent-kafka's serializers are KafkaExceptions too, and quote values.
+        has_code = bool(error.args) and isinstance(error.args[0], KafkaError)
+        return has_code and not isinstance(error, SerializationError)
+    return (
+        type(error).__module__.startswith("ottla.")
+        and isinstance(error, OttlaError | OSError | LookupError)
+        and not isinstance(error, Reject | ValueError | TypeError)
     )
+
+
+def _database_message(error: BaseException) -> str:
+    """Return the kind of problem and the code of a database driver's error, or "" for any other.
+
+    A database's message can quote a row, and SQLAlchemy adds the statement's parameters.
+    """
+    if type(error).__module__.startswith(("sqlalchemy.", "django.db.")) and error.__cause__:
+        error = error.__cause__
+    if not type(error).__module__.startswith(("sqlite3", "psycopg", "asyncpg", "sqlalchemy.")):
+        return ""
+    problem = _DATABASE_PROBLEM_PATTERN.search(str(error)[:_CHARACTERS_MAX].partition("\n")[0])
+    codes = (str(getattr(error, name, "")) for name in ("sqlstate", "pgcode", "sqlite_errorname"))
+    parts = [problem[0]] if problem else []
+    if code := next(filter(_DATABASE_CODE_PATTERN.fullmatch, codes), None):
+        parts.append(f"code {code}")
+    return ", ".join(parts)
 
 
 def _missing_name(error: AttributeError | NameError, names: frozenset[str]) -> str | None:

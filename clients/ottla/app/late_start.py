@@ -14,7 +14,7 @@ from collections.abc import Callable
 from typing import Final
 
 from ottla.app.connection import Connection
-from ottla.app.errors import reason
+from ottla.app.error_texts import error_message
 from ottla.app.interfaces import Runner, Services
 from ottla.app.topics import check_cluster
 
@@ -80,7 +80,7 @@ class LateRunner:
                 await self._runner.start()
                 self._start_error = None
             except Exception as error:
-                previous_error, self._start_error = self._start_error, reason(error)
+                previous_error, self._start_error = self._start_error, error_message(error)
                 failed_runner, self._runner = self._runner, None
                 if failed_runner is not None:
                     if self._start_error != previous_error:

@@ -15,13 +15,14 @@ from weakref import WeakMethod
 from confluent_kafka import KafkaError, KafkaException
 
 from ottla.app.connection import DefaultPartitioner
+from ottla.app.error_texts import error_message
 from ottla.app.errors import SendError
 from ottla.app.outputs import ANY_PARTITION
 from ottla.client.errors import AuthenticationError, UnsupportedApiError, sentence
 from ottla.client.producing.tombstones import TombstoneCheck, Verdict, refusal_text
 from ottla.core.addresses import Address
 from ottla.core.clock import SystemClock
-from ottla.core.errors import ConfigError
+from ottla.core.errors import ConfigError, OttlaError
 
 if TYPE_CHECKING:
     from ottla.client.connections.cluster import Cluster
@@ -87,8 +88,10 @@ class TombstoneGuard:
         except Exception as error:  # includes the errors of the user's `oauth_cb`
             if time.monotonic() < deadline:
                 return None
+            # The log shows a SendError whole, and the sample has read the topic's keys.
+            text = sentence(error) if isinstance(error, OttlaError) else error_message(error)
             raise SendError(
-                f"cannot check whether a tombstone reaches its key: {sentence(error)}; "
+                f"cannot check whether a tombstone reaches its key: {text}; "
                 "partition=, or 'partitioner' in the app's config, skips this check",
                 KafkaError._TRANSPORT,
             ) from None

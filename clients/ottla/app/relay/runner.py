@@ -23,6 +23,7 @@ from confluent_kafka import KafkaException
 from ottla.app import rights
 from ottla.app.codecs import SchemaPending
 from ottla.app.codecs.deferred import complete
+from ottla.app.error_texts import describe_error, error_message
 from ottla.app.errors import reason
 from ottla.app.interfaces import Services
 from ottla.app.relay.backlog import Backlog
@@ -167,8 +168,8 @@ class Relay:
 
     def _recover(self, error: Exception) -> None:
         """Log a failed step, and close the publisher and the database connection."""
-        text = f"{type(error).__name__}: {reason(error)}"
-        if EVENTS in text and ("does not exist" in text or "no such table" in text):
+        text, whole = describe_error(error), reason(error)  # `whole` may quote a key or a value
+        if EVENTS in whole and ("does not exist" in whole or "no such table" in whole):
             text = "the tables of the outbox do not exist; run the migrations of your database"
         elif isinstance(error, TimeoutError) and not error.args:
             text = "the database did not respond in time"
@@ -262,7 +263,7 @@ class Relay:
                     raise Refused(str(pending), is_of_topic=True) from None
                 pending.wait_sync()
             except Exception as error:
-                raise Refused(f"its schema has no id: {reason(error)}") from None
+                raise Refused(f"its schema has no id: {error_message(error)}") from None
 
     def _close_publisher(self) -> None:
         publisher, self._publisher = self._publisher, None

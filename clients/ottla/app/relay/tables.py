@@ -36,7 +36,8 @@ from urllib.parse import quote, unquote
 
 from ottla.app.codecs import Format, SchemaPending, encode
 from ottla.app.codecs.deferred import Requests, encode_deferred, requests_for
-from ottla.app.errors import SendError, reason
+from ottla.app.error_texts import describe_error
+from ottla.app.errors import SendError
 from ottla.app.listener import is_topic_name
 from ottla.app.outputs import TimedHeaders
 from ottla.app.records import HeaderList, Headers, Key, header_list, key_bytes
@@ -379,7 +380,7 @@ def _event_from_row(
             pairs = TimedHeaders(pairs, int(timestamp_ms))
     except (AttributeError, LookupError, TypeError, ValueError) as error:
         key = key if isinstance(key, bytes) else None
-        return Event(id, event_id, topic, key, None, [], damage=reason(error))
+        return Event(id, event_id, topic, key, None, [], damage=describe_error(error))
     return Event(id, event_id, topic, key, value, pairs, requests)
 
 

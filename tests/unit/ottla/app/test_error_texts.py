@@ -8,7 +8,12 @@ from types import SimpleNamespace
 from typing import Annotated, Literal
 
 import msgspec
+import psycopg
 import pytest
+import sqlalchemy
+from confluent_kafka import KafkaError, KafkaException
+from confluent_kafka.error import ValueSerializationError
+from confluent_kafka.serialization import SerializationError
 from opentelemetry.sdk.trace import TracerProvider
 from opentelemetry.sdk.trace.export import SimpleSpanProcessor
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
@@ -19,6 +24,7 @@ from ottla.app.codecs import encode
 from ottla.app.error_texts import describe_error, describe_exit
 from ottla.app.failures import dead_letter, report_failure
 from ottla.app.log import BoundedJsonFormatter, ReadableFormatter
+from ottla.schemas.json_schema_validation import _Mismatch
 from tests.support.app.app_calls import called
 
 CARD = "4111111111111111"
@@ -310,3 +316,28 @@ def test_a_failure_names_the_handler_of_the_record(caplog, kind, name):
     record = SimpleNamespace(**vars(RECORD) | {"value": json.dumps({"kind": kind}).encode})
     report_failure(app.listeners[0], SimpleNamespace(observers=[]), record, Reject("no"), None)
     assert f"{name} failed at" in caplog.text
+
+
+@pytest.mark.parametrize(
+    "error",
+    [SerializationError(CARD), ValueSerializationError(ValueError(CARD)), KafkaException(CARD)],
+)
+def test_an_error_of_confluent_kafka_that_librdkafka_did_not_write_is_filtered(error):
+    assert CARD in str(error)
+    assert CARD not in describe_error(error)
+
+
+def test_an_error_of_librdkafka_stays_whole():
+    error = KafkaException(KafkaError(KafkaError._TRANSPORT, "broker 1 is down"))
+    assert "broker 1 is down" in describe_error(error)
+
+
+def test_an_error_of_postgresql_keeps_its_code_and_loses_the_row():
+    cause = psycopg.errors.UniqueViolation(f"duplicate key\nDETAIL: Key (card)=({CARD}) exists")
+    error = sqlalchemy.exc.IntegrityError("INSERT", {"holder": HOLDER}, cause)
+    error.__cause__ = cause
+    assert describe_error(error) == "IntegrityError: code 23505"
+
+
+def test_an_internal_error_that_carries_a_value_is_filtered():
+    assert CARD not in describe_error(_Mismatch(None, CARD))

@@ -8,6 +8,7 @@ from types import SimpleNamespace
 from unittest.mock import MagicMock
 
 import pytest
+import sqlalchemy
 
 from ottla.app import App, SendError
 from ottla.app.codecs import SchemaRegistry
@@ -15,7 +16,7 @@ from ottla.app.connection import Connection
 from ottla.app.interfaces import Services
 from ottla.app.relay import backlog, publisher
 from ottla.app.relay.runner import Relay
-from ottla.app.relay.tables import NewEvent
+from ottla.app.relay.tables import NewEvent, _event_from_row
 from tests.support.app.outbox_shop import TABLES
 
 
@@ -54,6 +55,40 @@ def test_only_events_that_nobody_relays_are_a_problem(owner, written_ms, monkeyp
 def test_a_time_out_names_the_database(caplog):
     relay_on(None)._recover(TimeoutError())
     assert "the database did not respond in time" in caplog.text
+
+
+@pytest.mark.parametrize(
+    ("statement", "expected"),
+    [
+        ("SELECT missing WHERE :key", "OperationalError: no such column, code SQLITE_ERROR"),
+        ("SELECT CAST(:key || x'ff' AS TEXT)", "OperationalError: Could not decode to UTF-8"),
+        ("SELECT * FROM ottla_outbox WHERE :key", "run the migrations"),
+    ],
+)
+def test_the_relay_reports_a_database_error_without_the_key(statement, expected, caplog):
+    relay = relay_on(None)
+    engine = sqlalchemy.create_engine("sqlite://", poolclass=sqlalchemy.NullPool)
+    with engine.connect() as connection, pytest.raises(Exception, match="Zaphod") as raised:
+        connection.execute(sqlalchemy.text(statement), {"key": b"Zaphod"}).all()
+    relay._recover(raised.value)
+    relay._last_success_at -= 60
+    for text in (caplog.text, relay.problem()):
+        assert expected in text
+        assert "Zaphod" not in text
+
+
+def test_the_reason_for_a_damaged_row_quotes_no_column():
+    damage = _event_from_row(1, "e", "t", None, None, "[]", "Zaphod").damage
+    assert damage.startswith("ValueError")
+    assert "Zaphod" not in damage
+
+
+def test_the_relay_reports_a_failed_schema_request_without_the_value(monkeypatch):
+    monkeypatch.setattr("ottla.app.relay.runner.complete", lambda value, *_: int(value))
+    event = _event_from_row(1, "e", "t", None, b"Zaphod", '[["ottla-schema", []]]', None)
+    with pytest.raises(publisher.Refused, match="its schema has no id") as raised:
+        relay_on(None)._prepare_event(MagicMock(why_topic_unusable=lambda *_, **__: None), event)
+    assert "Zaphod" not in str(raised.value)
 
 
 def test_the_consumer_of_the_relay_avoids_the_deadlock_of_librdkafka(monkeypatch):

@@ -35,3 +35,10 @@ def test_a_login_that_only_librdkafka_has_skips_the_check_with_a_warning(monkeyp
     guard.check("customers", b"alice")
     guard.check("customers", b"bob")
     assert caplog.text.count("cannot check") == 1
+
+
+def test_a_foreign_error_of_the_sample_quotes_no_key(monkeypatch):
+    guard = guard_that_fails_with(KeyError("alice"), monkeypatch)
+    with pytest.raises(SendError, match="skips this check") as raised:
+        guard.check("customers", b"alice")
+    assert "alice" not in str(raised.value)
