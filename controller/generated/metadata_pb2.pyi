@@ -1194,6 +1194,7 @@ class ScramCredentialRecord(_message.Message):
     ITERATIONS_FIELD_NUMBER: _builtins.int
     PASSWORD_ID_FIELD_NUMBER: _builtins.int
     OLD_FIELD_NUMBER: _builtins.int
+    IS_PAIRED_FIELD_NUMBER: _builtins.int
     user: _builtins.str
     mechanism: _builtins.int
     """1: SCRAM-SHA-256, 2: SCRAM-SHA-512, as in Kafka."""
@@ -1205,6 +1206,8 @@ class ScramCredentialRecord(_message.Message):
     """Logins end when no password of their user has this id. Only the controller sets the fields from
     here on; a command does not have them.
     """
+    is_paired: _builtins.bool
+    """Ottla stored this password for both mechanisms at once. From level 33 on."""
     @_builtins.property
     def old(self) -> Global___OldPassword: ...
     def __init__(
@@ -1218,10 +1221,11 @@ class ScramCredentialRecord(_message.Message):
         iterations: _builtins.int = ...,
         password_id: _builtins.int = ...,
         old: Global___OldPassword | None = ...,
+        is_paired: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["old", b"old"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["iterations", b"iterations", "mechanism", b"mechanism", "old", b"old", "password_id", b"password_id", "salt", b"salt", "server_key", b"server_key", "stored_key", b"stored_key", "user", b"user"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["is_paired", b"is_paired", "iterations", b"iterations", "mechanism", b"mechanism", "old", b"old", "password_id", b"password_id", "salt", b"salt", "server_key", b"server_key", "stored_key", b"stored_key", "user", b"user"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

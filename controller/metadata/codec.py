@@ -310,6 +310,7 @@ def _stored_credential_message(record: ScramCredentialChanged) -> pb.ScramCreden
     """Return a credential's message with the fields that only the controller sets."""
     message = scram_credential_message(record.user, record.mechanism, record.credential)
     message.password_id = record.credential.password_id
+    message.is_paired = record.credential.is_paired
     if (old := record.credential.old) is not None:
         message.old.stored_key = old.credential.stored_key
         message.old.server_key = old.credential.server_key
@@ -324,7 +325,13 @@ def _stored_credential_from_message(message: pb.ScramCredentialRecord) -> ScramC
     ) -> ScramCredential:
         salt, iterations = message.salt, message.iterations
         return ScramCredential(
-            salt, keys.stored_key, keys.server_key, iterations, keys.password_id, old
+            salt,
+            keys.stored_key,
+            keys.server_key,
+            iterations,
+            keys.password_id,
+            old,
+            message.is_paired,
         )
 
     if not message.HasField("old"):

@@ -151,6 +151,8 @@ class Level:
     # 0.10.0
     OUTSIDERS: Final = 33
     """`ottla recover` records which of the replicas that a partition waits for were out of sync."""
+    PASSWORD_PAIRS: Final = 33
+    """Replacing one credential of a password that serves both mechanisms removes the other."""
     LETTER_HEADERS: Final = 33
     """The dead letters of share groups copy their records' headers. An earlier release would let a
     copied header redirect a retry.

@@ -77,7 +77,7 @@ SINCE = {
             *(
                 f"ScramCredentialRecord.{field.name}"
                 for field in pb.ScramCredentialRecord.DESCRIPTOR.fields
-                if field.name not in ("password_id", "old")
+                if field.name not in ("password_id", "old", "is_paired")
             ),
             *(f"RemoveScramCredentialRecord.{name}" for name in ("user", "mechanism")),
             *(f"Record.{kind}" for kind in ("delegation_token", "remove_delegation_token")),
@@ -240,7 +240,7 @@ SINCE = {
             "PartitionRecord.resume_offset",
         }
     ),
-    33: frozenset({"PartitionRecord.outsiders"}),
+    33: frozenset({"PartitionRecord.outsiders", "ScramCredentialRecord.is_paired"}),
 }
 """Fields of later levels. Add a new field to its level here; it may not be set below that."""
 WITHOUT_LEVEL = frozenset({"ProducerIdsRecord.stale_producer_id_end"})

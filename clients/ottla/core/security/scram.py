@@ -73,6 +73,11 @@ class ScramCredential:
     """
     old: OldPassword | None = field(default=None, compare=False, repr=False)
     """The previous password, if it was kept. It may have expired."""
+    is_paired: bool = field(default=False, compare=False, repr=False)
+    """Whether Ottla stored this password for both mechanisms at once.
+
+    A user's credentials are a *pair* while both have this mark.
+    """
 
     def valid_at(self, timestamp_ms: int) -> tuple[ScramCredential, ...]:
         """Return this credential, and that of the old password if it has not expired."""
