@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import random
 from collections.abc import Iterator, Sequence
+from itertools import batched, product
 from typing import Final, NamedTuple, TypeAlias
 
 from broker.control.admin import LOCAL_METADATA_WAIT_MS
@@ -15,6 +16,7 @@ from broker.control.commands import (
     split_for_commands,
 )
 from broker.control.metadata_cache import MetadataCache
+from controller.decisions.user_commands import has_pair
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.codec import (
     acl_filter_message,
@@ -24,11 +26,13 @@ from controller.metadata.codec import (
     scram_credential_message,
     token_from_message,
 )
-from controller.metadata.state import DelegationToken
+from controller.metadata.rules import finalized_level
+from controller.metadata.state import ClusterState, DelegationToken
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import random_uuid, uuid_text
+from ottla.core.levels import Level
 from ottla.core.security.acls import Acl, AclFilter
-from ottla.core.security.scram import ScramCredential
+from ottla.core.security.scram import ScramCredential, ScramMechanism
 from storage.process.slicing import paced
 
 COMPARISONS_MAX: Final = 200_000
@@ -163,6 +167,29 @@ class ScramUserAdmin:
                 if code == ErrorCode.RESOURCE_NOT_FOUND and user not in missing:
                     results[user] = (ErrorCode.NONE, None)  # an earlier attempt succeeded
         return results
+
+    async def restore(self, saved: ClusterState, timeout_ms: int) -> None:
+        """Store the credentials of `saved`, so that a pair stays a pair.
+
+        Raises the ProtocolError of the first user that the controller refuses.
+        """
+        has_pairs = finalized_level(self._cache.state) >= Level.PASSWORD_PAIRS
+        users = dict.fromkeys(user for user, _ in paced(saved.scram_credentials))
+        by_pairing: dict[bool, list[str]] = {True: [], False: []}
+        for user in paced(users):
+            by_pairing[has_pairs and has_pair(saved, user)].append(user)
+        for is_pair, names in by_pairing.items():
+            # The credentials of a user share a command.
+            for part in batched(names, COMMAND_ITEMS_MAX // len(ScramMechanism), strict=False):
+                changes = [
+                    (*key, saved.scram_credentials[key])
+                    for key in product(part, ScramMechanism)
+                    if key in saved.scram_credentials
+                ]
+                results = await self.alter(changes, timeout_ms, ends_old_logins=is_pair)
+                for code, message in results.values():
+                    if code:
+                        raise ProtocolError(code, message)
 
     async def alter_account(self, change: pb.AlterAccount, timeout_ms: int) -> list[int]:
         """Change a principal's account, and return the brokers that may not have applied the

@@ -30,6 +30,7 @@ from controller.decisions.decision import (
 from controller.decisions.deletion_commands import lost_data_records
 from controller.decisions.removal_commands import may_have_only_copy
 from controller.decisions.set_aside_commands import set_aside_folder_obstacle
+from controller.decisions.user_commands import mark_pairs
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.codec import endpoints_from_messages, scram_credential_from_message
 from controller.metadata.rules import (
@@ -118,7 +119,7 @@ def activate_controller(
             if command.level_of_new_cluster >= Level.REPLICATED_DEFAULTS:
                 records.append(FeatureChanged(REPLICATED_DEFAULTS_FEATURE, 1))
                 derives_defaults = True
-            records += [
+            first_users = [
                 ScramCredentialChanged(
                     credential.user,
                     ScramMechanism(credential.mechanism),
@@ -126,6 +127,7 @@ def activate_controller(
                 )
                 for credential in command.first_credentials
             ]
+            records += mark_pairs(first_users, command.level_of_new_cluster)
     min_isr = command.default_min_insync_replicas
     active = ControllerActivated(
         command.controller_id,

@@ -12,11 +12,21 @@ A login lasts while a credential of its user has the `password_id` with which it
     and with `old_expiry_timestamp_ms`     a new id, and the old one lasts until that time
 
 Below `Level.PASSWORD_IDS`, every id is 0, and only a removal ends logins.
+
+A *pair* is one password that Ottla stored for both mechanisms. Kafka's request replaces a single
+credential, so the old password would still log in through a mechanism that nobody chose. From
+`Level.PASSWORD_PAIRS` on:
+
+    both set with `ends_old_logins`        a pair, like the credentials of a first user
+    one replaced by Kafka's request        the other is removed
+    one deleted                            the other stays
+    set by Kafka's request                 independent, because the passwords may differ
 """
 
 from __future__ import annotations
 
 import hashlib
+from collections.abc import Sequence
 from dataclasses import replace
 from typing import Final, TypeAlias
 
@@ -68,6 +78,8 @@ def alter_scram_credentials(state: ClusterState, command: pb.AlterScramCredentia
             changes = _credential_changes(state, user, user_items)
             if finalized_level(state) >= Level.PASSWORD_IDS:
                 changes = _with_password_ids(state, user, changes, command)
+            if finalized_level(state) >= Level.PASSWORD_PAIRS:
+                changes = _with_pair_rules(state, user, changes, command)
             count = _credential_count_after(state, user, changes, count)
             records += changes.values()
         except ProtocolError as error:
@@ -83,6 +95,29 @@ def alter_scram_credentials(state: ClusterState, command: pb.AlterScramCredentia
 def check_credential_change_count(command: pb.AlterScramCredentials) -> None:
     """Raise POLICY_VIOLATION for more changes than one command may contain."""
     check_item_count((*command.upsertions, *command.deletions), "credentials")
+
+
+def has_pair(state: ClusterState, user: str) -> bool:
+    """Return whether the credentials of `user` are one password for both mechanisms."""
+    stored = (state.scram_credentials.get((user, mechanism)) for mechanism in ScramMechanism)
+    return all(credential is not None and credential.is_paired for credential in stored)
+
+
+def mark_pairs(
+    records: Sequence[ScramCredentialChanged], level: int
+) -> list[ScramCredentialChanged]:
+    """Mark the credentials of each user who receives both mechanisms, if `level` has pairs.
+
+    The records of a user must be derived from one password.
+    """
+    keys = {(record.user, record.mechanism) for record in records}
+    return [
+        replace(record, credential=replace(record.credential, is_paired=True))
+        if level >= Level.PASSWORD_PAIRS
+        and all((record.user, mechanism) in keys for mechanism in ScramMechanism)
+        else record
+        for record in records
+    ]
 
 
 def _credential_changes(
@@ -135,6 +170,24 @@ def _with_password_ids(
                 raise _cannot_keep_old_password()
             result[mechanism] = ScramCredentialRemoved(user, mechanism)
     return result
+
+
+def _with_pair_rules(
+    state: ClusterState, user: str, changes: _UserRecords, command: pb.AlterScramCredentials
+) -> _UserRecords:
+    """Return the changes of `user` with a new pair marked, or with a replaced pair removed."""
+    upsertions = [
+        change for change in changes.values() if isinstance(change, ScramCredentialChanged)
+    ]
+    if command.ends_old_logins:
+        marked = mark_pairs(upsertions, finalized_level(state))
+        return {**changes, **{record.mechanism: record for record in marked}}
+    if upsertions and has_pair(state, user):
+        return {
+            mechanism: changes.get(mechanism, ScramCredentialRemoved(user, mechanism))
+            for mechanism in ScramMechanism
+        }
+    return changes
 
 
 def _successor(

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Final
 from broker.archive.notes import OperatorNotes
 from broker.archive.points.topic_defaults import BUILT_IN_DEFAULTS
 from broker.control.commands import split_for_commands
+from controller.decisions.user_commands import has_pair
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.codec import SNAPSHOT_FORMAT_VERSION, decode_snapshot, record_message
 from controller.metadata.state import (
@@ -39,7 +40,6 @@ from ottla.core.configs.topic_configs import topic_defaults
 from ottla.core.errors import ConfigError, DecodeError, ErrorCode, ProtocolError
 from ottla.core.security.acls import CLUSTER_NAME, Acl, Operation, ResourceType
 from ottla.core.security.authorization import AccessRules
-from ottla.core.security.scram import ScramMechanism
 from storage.archive.manifests import read_bytes_at_location
 from storage.archive.store import ArchiveError, DamagedObject, Store
 from storage.generated.archive_pb2 import Manifest
@@ -162,10 +162,16 @@ def missing_settings(
         for (user, mechanism), credential in state.scram_credentials.items()
         if old.scram_credentials.get((user, mechanism)) != credential
     }
+    # A pair can only be stored whole.
+    users_with_incomplete_pair = {
+        user
+        for user, mechanism in paced(old.scram_credentials)
+        if (user, mechanism) not in state.scram_credentials and has_pair(old, user)
+    }
     for (user, mechanism), credential in paced(old.scram_credentials.items()):
         if user in users_with_other_password:
             notes.add("These users keep the passwords that they have in this cluster: {}.", user)
-        elif (user, mechanism) not in state.scram_credentials:
+        elif (user, mechanism) not in state.scram_credentials or user in users_with_incomplete_pair:
             new.replay(ScramCredentialChanged(user, mechanism, credential))
     for principal, account in paced(old.accounts.items()):
         own = state.accounts.get(principal)
@@ -262,14 +268,7 @@ async def apply(new: ClusterState, controller: ControllerClient) -> None:
         _raise_first_error(
             await controller.quotas.alter(quotas, validate_only=False, timeout_ms=TIMEOUT_MS)
         )
-    for mechanism in ScramMechanism:  # a command changes each user only once
-        credentials = [
-            (user, kind, credential)
-            for (user, kind), credential in new.scram_credentials.items()
-            if kind == mechanism
-        ]
-        for part in split_for_commands(credentials):
-            _raise_first_error((await controller.users.alter(part, TIMEOUT_MS)).values())
+    await controller.users.restore(new, TIMEOUT_MS)
 
 
 def _account_batches(accounts: Sequence[Account]) -> Iterator[Sequence[Account]]:

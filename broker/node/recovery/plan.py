@@ -28,6 +28,7 @@ from broker.node.recovery.topics import (
     recover_topics,
 )
 from controller.decisions.broker_commands import PRODUCER_ID_BLOCK_SIZE
+from controller.decisions.user_commands import mark_pairs
 from controller.metadata.goals import GoalState
 from controller.metadata.mirror_state import MirroredTopicRemoved
 from controller.metadata.rules import METADATA_VERSION_FEATURE, finalized_level
@@ -157,16 +158,24 @@ def plan_recovery(
         *_deleted_topic_records(states[0], topics, inventories, brokers, timestamp_ms),
         *_mirror_records(states[0], topics),
         _producer_id_record(states, inventories, index),
-        *(
-            user
-            for user in choices.users
-            if (user.user, user.mechanism) not in state.scram_credentials
-        ),
+        *_new_user_records(state, choices.users),
     ):
         state.replay(record)
     return RecoveryPlan(
         state, term, index, sources[0] if sources else None, topics, brokers, inventories
     )
+
+
+def _new_user_records(
+    state: ClusterState, wanted: Sequence[ScramCredentialChanged]
+) -> list[ScramCredentialChanged]:
+    """Return the credentials of the wanted users that the metadata lacks.
+
+    A user with one mechanism does not receive the other, which could revive a replaced password.
+    """
+    known = {user for user, _ in state.scram_credentials}
+    new = [record for record in wanted if record.user not in known]
+    return mark_pairs(new, finalized_level(state))
 
 
 def _check_inputs(

@@ -22,9 +22,9 @@ from broker.node.testing.settling import (
 )
 from broker.server.broker import Broker
 from controller.generated import metadata_pb2 as pb
-from controller.metadata.codec import scram_credential_from_message, scram_credential_message
+from controller.metadata.codec import record_from_message, record_message
 from controller.metadata.mirror_state import MirrorState
-from controller.metadata.state import TOPIC
+from controller.metadata.state import TOPIC, ClusterState, ScramCredentialChanged
 from ottla.core.configs.config_changes import ConfigChange, ConfigOperation
 from ottla.core.configs.topic_configs import DELETION_PROTECTION
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -37,7 +37,7 @@ def read_users(node: ControlledNode) -> list[str]:
     """Return the salted credentials of all users, for `clear_metadata`."""
     credentials = require_running_broker(node).broker.services.metadata.state.scram_credentials
     return [
-        scram_credential_message(*key, credential).SerializeToString().hex()
+        record_message(ScramCredentialChanged(*key, credential)).SerializeToString().hex()
         for key, credential in credentials.items()
     ]
 
@@ -187,22 +187,19 @@ async def _delete_acls(broker: Broker) -> None:
 
 async def _restore_users(broker: Broker, users: Sequence[str]) -> None:
     """Make the SCRAM credentials equal to `users`, which is a result of `read_users`."""
-    messages = [pb.ScramCredentialRecord.FromString(bytes.fromhex(text)) for text in users]
-    target = {
-        (message.user, message.mechanism): scram_credential_from_message(message)
-        for message in messages
-    }
-    credentials = broker.services.metadata.state.scram_credentials
-    current = {
-        (user, int(mechanism)): credential for (user, mechanism), credential in credentials.items()
-    }
-    changed = [key for key in {**current, **target} if current.get(key) != target.get(key)]
-    # One command may not both set and remove credentials of the same user.
-    for mechanism in {key[1] for key in changed}:
-        for part in split_for_commands(
-            [(*key, target.get(key)) for key in changed if key[1] == mechanism]
-        ):
-            _raise_first_error((await broker.client.users.alter(part, WAIT_MS_MAX)).values())
+    target = ClusterState()
+    for text in users:
+        target.replay(record_from_message(pb.Record.FromString(bytes.fromhex(text))))
+    wanted, current = target.scram_credentials, broker.services.metadata.state.scram_credentials
+    deletions = [(*key, None) for key in current if key not in wanted]
+    changed_users = {key[0] for key in wanted if current.get(key) != wanted[key]}
+    for part in split_for_commands(deletions):
+        _raise_first_error((await broker.client.users.alter(part, WAIT_MS_MAX)).values())
+    changed = ClusterState()
+    for (user, mechanism), credential in wanted.items():
+        if user in changed_users:
+            changed.replay(ScramCredentialChanged(user, mechanism, credential))
+    await broker.client.users.restore(changed, WAIT_MS_MAX)
 
 
 async def _clear_accounts(broker: Broker) -> None:
