@@ -138,10 +138,20 @@ def test_removing_a_user_named_star_keeps_the_entries_of_everyone(admin):
 async def test_only_kafkas_request_leaves_the_connections_of_the_old_password(secure, admin):
     admin.set_password("carl", "first")
     clients = await connections(secure, "carl", "first")
-    users.set_password(admin.cluster, "carl", "second", [*ScramMechanism])
-    await assert_served(clients)
+    users.set_password(admin.cluster, "carl", "second", [*reversed(ScramMechanism)])
+    await assert_served(clients)  # they use SCRAM-SHA-512, which is replaced first
     assert "are closed" in ottla(secure, "add", "carl", "--generate").error
     await assert_closed(clients)
+
+
+@in_loop
+async def test_kafkas_request_closes_the_connections_of_a_pairs_other_mechanism(secure, admin):
+    admin.set_password("cleo", "first")
+    clients = await connections(secure, "cleo", "first")
+    users.set_password(admin.cluster, "cleo", "second", [*ScramMechanism])
+    await assert_closed(clients)
+    assert ways_in(secure, "cleo", "first") == []
+    assert ways_in(secure, "cleo", "second") == [*MECHANISMS, "HTTP"]
 
 
 @in_loop
