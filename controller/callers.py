@@ -41,6 +41,7 @@ COMMANDS_ABOUT_SENDER: Final = frozenset(
         "report_replicas",
         "release_replicas",
         "report_directories",
+        "report_erased_replicas",
     }
 )
 """Commands that a broker sends about itself. Their `broker_id` is the sender."""

@@ -18,7 +18,7 @@ from broker.control.requests import NewPartitions, NewTopic, TopicResult, TopicT
 from controller.decisions.bounds import check_config_sizes
 from controller.decisions.topic_commands import TopicNames
 from controller.generated import metadata_pb2 as pb
-from controller.metadata.rules import replicates_by_default
+from controller.metadata.rules import finalized_level, replicates_by_default
 from controller.metadata.state import MIN_INSYNC_REPLICAS, TOPIC
 from ottla.core.configs.config_spec import shown
 from ottla.core.configs.topic_configs import (
@@ -30,6 +30,7 @@ from ottla.core.configs.topic_configs import (
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.health.definitions import default_min_isr
 from ottla.core.identifiers import NIL_UUID, Uuid, random_uuid
+from ottla.core.levels import Level
 from storage.process.slicing import paced
 
 LOCAL_METADATA_WAIT_MS: Final = 2_000
@@ -116,6 +117,7 @@ class TopicAdmin:
         message = pb.UndeleteTopic(
             topic_id=deleted.topic_id,
             deleted_name=deleted.deleted_name,
+            deleted_by=deleted.deleted_by,
             name=name,
             validate_only=validate_only,
         )
@@ -125,20 +127,24 @@ class TopicAdmin:
         return self._to_topic_result(outcome.result.topics[0], configs)
 
     async def delete_topics(
-        self, names: Sequence[str | Uuid], timeout_ms: int
+        self, names: Sequence[str | Uuid], timeout_ms: int, deleted_by: str = ""
     ) -> list[TopicResult]:
         """Delete topics by name or id, and purge deleted topics that are given as NAME/ID.
 
         If this broker's metadata contains a name, the command carries that topic's id instead. A
         retry therefore never deletes a topic that was created later under the same name.
+
+        `deleted_by` is the principal who may undelete the topics, besides administrators.
         """
+        if finalized_level(self._cache.state) < Level.DELETING_PRINCIPALS:
+            deleted_by = ""
         results: list[TopicResult] = []
         for part in split_for_commands(names):
-            results += await self._delete_topics(part, timeout_ms)
+            results += await self._delete_topics(part, timeout_ms, deleted_by)
         return results
 
     async def _delete_topics(
-        self, names: Sequence[str | Uuid], timeout_ms: int
+        self, names: Sequence[str | Uuid], timeout_ms: int, deleted_by: str
     ) -> list[TopicResult]:
         """Delete the topics that fit into one command.
 
@@ -153,7 +159,7 @@ class TopicAdmin:
                 topics.append(_topic_reference_by_id(topic_ids[name]))
             else:
                 topics.append(_topic_reference_by_name(name))
-        results = await self._send_delete_command(topics, timeout_ms)
+        results = await self._send_delete_command(topics, timeout_ms, deleted_by)
         outdated = [
             position
             for position, name in enumerate(names)
@@ -164,6 +170,7 @@ class TopicAdmin:
             retried = await self._send_delete_command(
                 [_topic_reference_by_name(str(names[position])) for position in outdated],
                 timeout_ms,
+                deleted_by,
             )
             for position, result in zip(outdated, retried, strict=True):
                 results[position] = result
@@ -181,7 +188,7 @@ class TopicAdmin:
         ]
 
     async def _send_delete_command(
-        self, topics: list[pb.TopicName], timeout_ms: int
+        self, topics: list[pb.TopicName], timeout_ms: int, deleted_by: str
     ) -> list[pb.TopicResult]:
         """Send one command that deletes the topics, and return a result for each.
 
@@ -192,7 +199,7 @@ class TopicAdmin:
         ids = (topic.topic_id for topic in topics if topic.topic_id in state.topics)
         deleted_names = {topic_id: state.topics[topic_id].name for topic_id in ids}
         last_deleted_id_before = next(reversed(state.deleted_topics), None)
-        command = pb.Command(delete_topics=pb.DeleteTopics(topics=topics))
+        command = pb.Command(delete_topics=pb.DeleteTopics(topics=topics, deleted_by=deleted_by))
         outcome = await self._execute(command, timeout_ms, changes=True)
         results = list(outcome.result.topics)
         if not outcome.repeated:

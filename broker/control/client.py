@@ -447,10 +447,10 @@ class ControllerClient:
         return results
 
     async def delete_topics(
-        self, names: Sequence[str | Uuid], timeout_ms: int
+        self, names: Sequence[str | Uuid], timeout_ms: int, deleted_by: str = ""
     ) -> list[TopicResult]:
         """Delete topics by name or topic id; the results are in the order of `names`."""
-        return await self._admin.delete_topics(names, timeout_ms)
+        return await self._admin.delete_topics(names, timeout_ms, deleted_by)
 
     async def create_partitions(
         self, topics: Sequence[NewPartitions], *, validate_only: bool = False, timeout_ms: int
@@ -503,6 +503,10 @@ class ControllerClient:
             noted = pb.NoteMissedMarkers(markers=map(missed_marker_message, part))
             command = pb.Command(note_missed_markers=noted)
             await self.commands.execute(command, MISSED_MARKERS_TIMEOUT_MS, wait_for_brokers=True)
+
+    async def report_erased_replicas(self, topic_id: Uuid, indexes: Sequence[int]) -> None:
+        """Report the partitions of a deleted topic that this broker lacks. Raises ProtocolError."""
+        await self.reports.report_erased_replicas(topic_id, indexes)
 
     async def controlled_shutdown(self, timeout_ms: int) -> bool:
         """Move this broker's leaderships to other brokers, and return whether that succeeded.

@@ -13,6 +13,7 @@ from broker.control.replica_reports import GetUnhealthyReplicaStates, ReplicaSta
 from broker.control.requests import BrokerIdentity
 from controller.generated import control_pb2
 from controller.generated import metadata_pb2 as pb
+from ottla.core.identifiers import Uuid
 
 
 class PartitionReporter:
@@ -95,6 +96,18 @@ class PartitionReporter:
         )
         await self._commands.execute(
             pb.Command(release_replicas=report), self._timeout_ms, wait_for_brokers=False
+        )
+
+    async def report_erased_replicas(self, topic_id: Uuid, indexes: Sequence[int]) -> None:
+        """Report the partitions of a deleted topic that this broker lacks. Raises ProtocolError."""
+        report = pb.ReportErasedReplicas(
+            broker_id=self._broker_id,
+            broker_epoch=self._broker_epoch(),
+            topic_id=topic_id,
+            indexes=indexes,
+        )
+        await self._commands.execute(
+            pb.Command(report_erased_replicas=report), self._timeout_ms, wait_for_brokers=False
         )
 
     async def report_directories(self, changes: Sequence[pb.DirectoryChange]) -> None:

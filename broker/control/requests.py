@@ -109,6 +109,8 @@ class TopicToUndelete:
 
     topic_id: Uuid
     deleted_name: str
+    deleted_by: str = ""
+    """The principal who must have deleted the topic, or empty if the client is an administrator."""
 
 
 @dataclass(frozen=True, slots=True)

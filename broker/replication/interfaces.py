@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Protocol
 
@@ -130,6 +130,7 @@ class IsrController(Protocol):
     @property
     def unfenced(self) -> asyncio.Event: ...
     async def alter_partition(self, proposal: IsrProposal) -> PartitionMetadata: ...
+    async def report_erased_replicas(self, topic_id: Uuid, indexes: Sequence[int]) -> None: ...
 
 
 def partition_view_of(info: PartitionMetadata) -> PartitionView:

@@ -90,6 +90,13 @@ class CommandSpec[Message]:
     """Whether the decision depends on the command's position in the metadata log."""
 
 
+def _alter_users(state: ClusterState, command: pb.AlterScramCredentials) -> Decision:
+    """Change credentials, and keep a user's deleted topics from a later user of the same name."""
+    decision = user_commands.alter_scram_credentials(state, command)
+    disowned = deletion_commands.disowning_records(state, decision.records)
+    return Decision(decision.result, [*disowned, *decision.records])
+
+
 BROKER, CONTROLLER = AllowedSender.BROKER, AllowedSender.CONTROLLER
 COMMANDS: Final[Mapping[str, CommandSpec[Any]]] = {
     # the active controller and the brokers
@@ -140,6 +147,7 @@ COMMANDS: Final[Mapping[str, CommandSpec[Any]]] = {
     "note_missed_markers": CommandSpec(
         BROKER, deletion_commands.note_missed_markers, make_count_check("markers")
     ),
+    "report_erased_replicas": CommandSpec(BROKER, deletion_commands.report_erased_replicas),
     "undelete_topic": CommandSpec(BROKER, deletion_commands.undelete_topic),
     "purge_expired_topics": CommandSpec(CONTROLLER, deletion_commands.purge_expired_topics),
     "create_partitions": CommandSpec(
@@ -148,9 +156,7 @@ COMMANDS: Final[Mapping[str, CommandSpec[Any]]] = {
     "alter_configs": CommandSpec(BROKER, config_commands.alter_configs, check_configs),
     "alter_quotas": CommandSpec(BROKER, quota_commands.alter_quotas, check_quota_counts),
     "alter_scram_credentials": CommandSpec(
-        BROKER,
-        user_commands.alter_scram_credentials,
-        user_commands.check_credential_change_count,
+        BROKER, _alter_users, user_commands.check_credential_change_count
     ),
     "alter_account": CommandSpec(
         BROKER,

@@ -20,6 +20,10 @@ folders of a forgotten topic as unknown, and leaves them alone.
 
 From `metadata.version` 32 on, a deletion also purges earlier ones if the undeletable topics would
 have more than `KEPT_PARTITIONS_MAX` partitions.
+
+From `metadata.version` 33 on, an undeletable topic stores who deleted it, and which replicas are
+*erased*: their brokers lack the folders, usually because a disk filled. A topic whose replicas are
+all erased cannot be undeleted. It is not purged for that reason, since a folder may return.
 """
 
 from __future__ import annotations
@@ -28,7 +32,7 @@ from collections.abc import Container, Iterator, Sequence
 from dataclasses import replace
 from typing import Final
 
-from controller.decisions.decision import Decision
+from controller.decisions.decision import Decision, current_registration
 from controller.decisions.topic_commands import TopicNames, first_leader_epochs
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.codec import missed_marker_from_message
@@ -47,6 +51,8 @@ from controller.metadata.state import (
     DeletedTopicForgotten,
     PartitionMetadata,
     Record,
+    ScramCredentialChanged,
+    ScramCredentialRemoved,
     TopicCreated,
     TopicMetadata,
     TopicRemoved,
@@ -60,10 +66,11 @@ from controller.partitions.elections import (
     elect,
 )
 from ottla.core.configs.config_spec import shown
-from ottla.core.configs.topic_configs import DELETION_PROTECTION
+from ottla.core.configs.topic_configs import DELETION_PROTECTION, is_tiered
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid, uuid_text
 from ottla.core.levels import Level
+from ottla.core.security.scram import ScramMechanism
 from ottla.protocol.extensions.deleted_topics import parse_deleted_name
 
 DELETED_TOPICS_KEPT: Final = 10_000
@@ -164,7 +171,9 @@ def _deletion_records(
         return
     until_ms = min(command.timestamp_ms + command.undelete_ms, _TIMESTAMP_MAX)
     configs = state.configs.get((TOPIC, topic.name), {})
-    yield replace(deleted, undeletion=UndeletionInfo(command.timestamp_ms, until_ms, configs))
+    deleted_by = command.deleted_by if finalized_level(state) >= Level.DELETING_PRINCIPALS else ""
+    undeletion = UndeletionInfo(command.timestamp_ms, until_ms, configs, deleted_by=deleted_by)
+    yield replace(deleted, undeletion=undeletion)
     for part in partition_records(topic.topic_id, topic.partitions):
         yield DeletedPartitions(topic.topic_id, part.partitions)
 
@@ -240,6 +249,66 @@ def lost_data_records(state: ClusterState, broker_ids: frozenset[int]) -> Iterat
             yield replace(topic, undeletion=replace(undeletion, lost_data=lost_data))
 
 
+def disowning_records(state: ClusterState, changes: Sequence[Record]) -> Iterator[Record]:
+    """Yield the records that forget who deleted a topic, if `changes` remove or create that user.
+
+    A later user of the same name may be another person. Creations count too, since a delegation
+    token can delete a topic after its owner is removed.
+    """
+    is_set = {
+        (change.user, change.mechanism): isinstance(change, ScramCredentialChanged)
+        for change in changes
+        if isinstance(change, ScramCredentialChanged | ScramCredentialRemoved)
+    }
+    principals = set()
+    for user, _ in is_set:
+        keys = [(user, mechanism) for mechanism in ScramMechanism]
+        existed = any(key in state.scram_credentials for key in keys)
+        exists = any(is_set.get(key, key in state.scram_credentials) for key in keys)
+        if existed != exists:
+            principals.add(f"User:{user}")
+    for topic, undeletion in state.undeletable_topics():
+        if undeletion.deleted_by in principals:
+            yield replace(topic, undeletion=replace(undeletion, deleted_by=""))
+
+
+def report_erased_replicas(state: ClusterState, command: pb.ReportErasedReplicas) -> Decision:
+    """Store which partitions of a deleted topic a broker lacks, in place of its earlier report."""
+    if fault := level_too_low_message(state, Level.ERASED_REPLICAS, "erased replicas need"):
+        raise ProtocolError(ErrorCode.UNSUPPORTED_VERSION, fault)
+    broker_id = current_registration(state, command.broker_id, command.broker_epoch).broker_id
+    topic = state.deleted_topics.get(command.topic_id)
+    if topic is None or topic.undeletion is None:
+        return Decision(pb.Result())
+    reported = set(command.indexes)
+    indexes = tuple(
+        partition.index
+        for partition in state.deleted_partitions[topic.topic_id]
+        if partition.index in reported and broker_id in partition.replicas
+    )
+    erased = {**topic.undeletion.erased, broker_id: indexes}
+    if not indexes:
+        del erased[broker_id]
+    undeletion = replace(topic.undeletion, erased=erased)
+    return Decision(pb.Result(), [replace(topic, undeletion=undeletion)])
+
+
+def erased_partition_count(
+    partitions: Sequence[PartitionMetadata], undeletion: UndeletionInfo
+) -> int:
+    """Return how many partitions of a deleted topic are erased on all their replicas.
+
+    A broker that has reported nothing may have a copy. So may the archive, for a tiered topic.
+    """
+    if not undeletion.erased or is_tiered(undeletion.configs):
+        return 0
+    erased = {broker_id: set(indexes) for broker_id, indexes in undeletion.erased.items()}
+    return sum(
+        all(partition.index in erased.get(replica, ()) for replica in partition.replicas)
+        for partition in partitions
+    )
+
+
 def note_missed_markers(state: ClusterState, command: pb.NoteMissedMarkers) -> Decision:
     """Store the commit and abort markers that could not be written because their topic was deleted.
     If the topic is undeleted, the partition's leader writes them.
@@ -263,7 +332,8 @@ def undelete_topic(state: ClusterState, command: pb.UndeleteTopic) -> Decision:
     """Bring back a deleted topic with its id, settings and replicas, and with higher epochs. A
     repeated command changes nothing.
 
-    Raises UNSUPPORTED_VERSION, INVALID_CONFIG, TOPIC_ALREADY_EXISTS or INVALID_TOPIC_EXCEPTION.
+    Raises UNSUPPORTED_VERSION, INVALID_CONFIG, TOPIC_AUTHORIZATION_FAILED, TOPIC_ALREADY_EXISTS or
+    INVALID_TOPIC_EXCEPTION.
     """
     if (
         fault := level_too_low_message(state, Level.DELETED_TOPICS, "undeleting a topic needs")
@@ -276,13 +346,20 @@ def undelete_topic(state: ClusterState, command: pb.UndeleteTopic) -> Decision:
     deleted = state.deleted_topics.get(topic_id)
     if deleted is None or deleted.undeletion is None or deleted.name != command.deleted_name:
         raise not_undeletable_error(topic_id)
+    if command.deleted_by not in ("", deleted.undeletion.deleted_by):
+        raise foreign_deletion_error()
+    kept = state.deleted_partitions[topic_id]
+    if erased_partition_count(kept, deleted.undeletion) == len(kept):
+        raise ProtocolError(
+            ErrorCode.INVALID_CONFIG,
+            f"the deleted topic '{deleted.name}' is erased on all its brokers, usually because "
+            "their disks filled: restore it from a backup, or create it again",
+        )
     _check_name_available(state, deleted, name)
     first_epoch = first_leader_epochs(state, undeleted=deleted).get(name, 0)
     partitions = [
         replace(partition, leader_epoch=max(partition.leader_epoch, first_epoch))
-        for partition in _with_elected_leaders(
-            state, name, state.deleted_partitions[topic_id], deleted.undeletion
-        )
+        for partition in _with_elected_leaders(state, name, kept, deleted.undeletion)
     ]
     records: list[Record] = [
         DeletedTopicForgotten(topic_id),
@@ -304,6 +381,14 @@ def not_undeletable_error(topic_id: Uuid) -> ProtocolError:
         ErrorCode.INVALID_CONFIG,  # clients would retry UNKNOWN_TOPIC_ID
         f"no topic with the id {uuid_text(topic_id)} can be undeleted: 'ottla topic list "
         "--deleted' shows those that can",
+    )
+
+
+def foreign_deletion_error() -> ProtocolError:
+    return ProtocolError(
+        ErrorCode.TOPIC_AUTHORIZATION_FAILED,
+        "the cluster does not know you as the user who deleted this topic: ask an administrator "
+        "with Alter on the cluster to undelete it",
     )
 
 

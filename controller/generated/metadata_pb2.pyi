@@ -597,14 +597,22 @@ class Undeletion(_message.Message):
     UNTIL_TIMESTAMP_MS_FIELD_NUMBER: _builtins.int
     CONFIGS_FIELD_NUMBER: _builtins.int
     LOST_DATA_FIELD_NUMBER: _builtins.int
+    DELETED_BY_FIELD_NUMBER: _builtins.int
+    ERASED_FIELD_NUMBER: _builtins.int
     deleted_timestamp_ms: _builtins.int
     """Wall time."""
     until_timestamp_ms: _builtins.int
+    deleted_by: _builtins.str
+    """The principal who deleted the topic, if it is known. From level 33 on."""
     @_builtins.property
     def configs(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
     @_builtins.property
     def lost_data(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
         """The brokers that may have lost data since the deletion."""
+
+    @_builtins.property
+    def erased(self) -> _containers.RepeatedCompositeFieldContainer[Global___ErasedReplicas]:
+        """From level 33 on."""
 
     def __init__(
         self,
@@ -613,14 +621,72 @@ class Undeletion(_message.Message):
         until_timestamp_ms: _builtins.int = ...,
         configs: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         lost_data: _abc.Iterable[_builtins.int] | None = ...,
+        deleted_by: _builtins.str = ...,
+        erased: _abc.Iterable[Global___ErasedReplicas] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["configs", b"configs", "deleted_timestamp_ms", b"deleted_timestamp_ms", "lost_data", b"lost_data", "until_timestamp_ms", b"until_timestamp_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["configs", b"configs", "deleted_by", b"deleted_by", "deleted_timestamp_ms", b"deleted_timestamp_ms", "erased", b"erased", "lost_data", b"lost_data", "until_timestamp_ms", b"until_timestamp_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___Undeletion: _TypeAlias = Undeletion  # noqa: Y015
+
+@_typing.final
+class ErasedReplicas(_message.Message):
+    """The partitions of a deleted topic whose folders a broker lacks."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    BROKER_ID_FIELD_NUMBER: _builtins.int
+    INDEXES_FIELD_NUMBER: _builtins.int
+    broker_id: _builtins.int
+    @_builtins.property
+    def indexes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]: ...
+    def __init__(
+        self,
+        *,
+        broker_id: _builtins.int = ...,
+        indexes: _abc.Iterable[_builtins.int] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["broker_id", b"broker_id", "indexes", b"indexes"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ErasedReplicas: _TypeAlias = ErasedReplicas  # noqa: Y015
+
+@_typing.final
+class ReportErasedReplicas(_message.Message):
+    """Replaces the broker's earlier report about this deleted topic. From level 33 on."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    BROKER_ID_FIELD_NUMBER: _builtins.int
+    BROKER_EPOCH_FIELD_NUMBER: _builtins.int
+    TOPIC_ID_FIELD_NUMBER: _builtins.int
+    INDEXES_FIELD_NUMBER: _builtins.int
+    broker_id: _builtins.int
+    broker_epoch: _builtins.int
+    topic_id: _builtins.bytes
+    @_builtins.property
+    def indexes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]: ...
+    def __init__(
+        self,
+        *,
+        broker_id: _builtins.int = ...,
+        broker_epoch: _builtins.int = ...,
+        topic_id: _builtins.bytes = ...,
+        indexes: _abc.Iterable[_builtins.int] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["broker_epoch", b"broker_epoch", "broker_id", b"broker_id", "indexes", b"indexes", "topic_id", b"topic_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ReportErasedReplicas: _TypeAlias = ReportErasedReplicas  # noqa: Y015
 
 @_typing.final
 class MissedMarker(_message.Message):
@@ -1839,6 +1905,7 @@ class Command(_message.Message):
     GIVE_UP_REPLICAS_FIELD_NUMBER: _builtins.int
     GIVE_UP_FOLDERS_FIELD_NUMBER: _builtins.int
     REPORT_DIRECTORIES_FIELD_NUMBER: _builtins.int
+    REPORT_ERASED_REPLICAS_FIELD_NUMBER: _builtins.int
     controller_epoch: _builtins.int
     """Of the controller that proposes; another one that is active refuses the command."""
     @_builtins.property
@@ -1929,6 +1996,8 @@ class Command(_message.Message):
     def give_up_folders(self) -> Global___GiveUpFolders: ...
     @_builtins.property
     def report_directories(self) -> Global___ReportDirectories: ...
+    @_builtins.property
+    def report_erased_replicas(self) -> Global___ReportErasedReplicas: ...
     def __init__(
         self,
         *,
@@ -1977,12 +2046,13 @@ class Command(_message.Message):
         give_up_replicas: Global___GiveUpReplicas | None = ...,
         give_up_folders: Global___GiveUpFolders | None = ...,
         report_directories: Global___ReportDirectories | None = ...,
+        report_erased_replicas: Global___ReportErasedReplicas | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["activate_controller", b"activate_controller", "allocate_producer_ids", b"allocate_producer_ids", "alter_account", b"alter_account", "alter_configs", b"alter_configs", "alter_partitions", b"alter_partitions", "alter_quotas", b"alter_quotas", "alter_scram_credentials", b"alter_scram_credentials", "change_mirror", b"change_mirror", "commit_manifest", b"commit_manifest", "create_acls", b"create_acls", "create_delegation_token", b"create_delegation_token", "create_mirrored_topics", b"create_mirrored_topics", "create_partitions", b"create_partitions", "create_topics", b"create_topics", "delete_acls", b"delete_acls", "delete_mirror_link", b"delete_mirror_link", "delete_topics", b"delete_topics", "elect_leaders", b"elect_leaders", "elect_preferred_leaders", b"elect_preferred_leaders", "expire_delegation_token", b"expire_delegation_token", "fence_broker", b"fence_broker", "finish_restores", b"finish_restores", "follow_topics", b"follow_topics", "give_up_folders", b"give_up_folders", "give_up_replicas", b"give_up_replicas", "kind", b"kind", "note_missed_markers", b"note_missed_markers", "purge_expired_topics", b"purge_expired_topics", "pursue_goals", b"pursue_goals", "raise_archive_floors", b"raise_archive_floors", "reassign_partitions", b"reassign_partitions", "register_broker", b"register_broker", "release_replicas", b"release_replicas", "release_restores", b"release_restores", "remove_expired_tokens", b"remove_expired_tokens", "renew_delegation_token", b"renew_delegation_token", "report_directories", b"report_directories", "report_log_ends", b"report_log_ends", "report_replicas", b"report_replicas", "restore_topics", b"restore_topics", "shut_down_broker", b"shut_down_broker", "undelete_topic", b"undelete_topic", "unfence_broker", b"unfence_broker", "unregister_broker", b"unregister_broker", "update_features", b"update_features"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["activate_controller", b"activate_controller", "allocate_producer_ids", b"allocate_producer_ids", "alter_account", b"alter_account", "alter_configs", b"alter_configs", "alter_partitions", b"alter_partitions", "alter_quotas", b"alter_quotas", "alter_scram_credentials", b"alter_scram_credentials", "change_mirror", b"change_mirror", "commit_manifest", b"commit_manifest", "create_acls", b"create_acls", "create_delegation_token", b"create_delegation_token", "create_mirrored_topics", b"create_mirrored_topics", "create_partitions", b"create_partitions", "create_topics", b"create_topics", "delete_acls", b"delete_acls", "delete_mirror_link", b"delete_mirror_link", "delete_topics", b"delete_topics", "elect_leaders", b"elect_leaders", "elect_preferred_leaders", b"elect_preferred_leaders", "expire_delegation_token", b"expire_delegation_token", "fence_broker", b"fence_broker", "finish_restores", b"finish_restores", "follow_topics", b"follow_topics", "give_up_folders", b"give_up_folders", "give_up_replicas", b"give_up_replicas", "kind", b"kind", "note_missed_markers", b"note_missed_markers", "purge_expired_topics", b"purge_expired_topics", "pursue_goals", b"pursue_goals", "raise_archive_floors", b"raise_archive_floors", "reassign_partitions", b"reassign_partitions", "register_broker", b"register_broker", "release_replicas", b"release_replicas", "release_restores", b"release_restores", "remove_expired_tokens", b"remove_expired_tokens", "renew_delegation_token", b"renew_delegation_token", "report_directories", b"report_directories", "report_erased_replicas", b"report_erased_replicas", "report_log_ends", b"report_log_ends", "report_replicas", b"report_replicas", "restore_topics", b"restore_topics", "shut_down_broker", b"shut_down_broker", "undelete_topic", b"undelete_topic", "unfence_broker", b"unfence_broker", "unregister_broker", b"unregister_broker", "update_features", b"update_features"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["activate_controller", b"activate_controller", "allocate_producer_ids", b"allocate_producer_ids", "alter_account", b"alter_account", "alter_configs", b"alter_configs", "alter_partitions", b"alter_partitions", "alter_quotas", b"alter_quotas", "alter_scram_credentials", b"alter_scram_credentials", "change_mirror", b"change_mirror", "commit_manifest", b"commit_manifest", "controller_epoch", b"controller_epoch", "create_acls", b"create_acls", "create_delegation_token", b"create_delegation_token", "create_mirrored_topics", b"create_mirrored_topics", "create_partitions", b"create_partitions", "create_topics", b"create_topics", "delete_acls", b"delete_acls", "delete_mirror_link", b"delete_mirror_link", "delete_topics", b"delete_topics", "elect_leaders", b"elect_leaders", "elect_preferred_leaders", b"elect_preferred_leaders", "expire_delegation_token", b"expire_delegation_token", "fence_broker", b"fence_broker", "finish_restores", b"finish_restores", "follow_topics", b"follow_topics", "give_up_folders", b"give_up_folders", "give_up_replicas", b"give_up_replicas", "kind", b"kind", "note_missed_markers", b"note_missed_markers", "purge_expired_topics", b"purge_expired_topics", "pursue_goals", b"pursue_goals", "raise_archive_floors", b"raise_archive_floors", "reassign_partitions", b"reassign_partitions", "register_broker", b"register_broker", "release_replicas", b"release_replicas", "release_restores", b"release_restores", "remove_expired_tokens", b"remove_expired_tokens", "renew_delegation_token", b"renew_delegation_token", "report_directories", b"report_directories", "report_log_ends", b"report_log_ends", "report_replicas", b"report_replicas", "restore_topics", b"restore_topics", "shut_down_broker", b"shut_down_broker", "undelete_topic", b"undelete_topic", "unfence_broker", b"unfence_broker", "unregister_broker", b"unregister_broker", "update_features", b"update_features"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["activate_controller", b"activate_controller", "allocate_producer_ids", b"allocate_producer_ids", "alter_account", b"alter_account", "alter_configs", b"alter_configs", "alter_partitions", b"alter_partitions", "alter_quotas", b"alter_quotas", "alter_scram_credentials", b"alter_scram_credentials", "change_mirror", b"change_mirror", "commit_manifest", b"commit_manifest", "controller_epoch", b"controller_epoch", "create_acls", b"create_acls", "create_delegation_token", b"create_delegation_token", "create_mirrored_topics", b"create_mirrored_topics", "create_partitions", b"create_partitions", "create_topics", b"create_topics", "delete_acls", b"delete_acls", "delete_mirror_link", b"delete_mirror_link", "delete_topics", b"delete_topics", "elect_leaders", b"elect_leaders", "elect_preferred_leaders", b"elect_preferred_leaders", "expire_delegation_token", b"expire_delegation_token", "fence_broker", b"fence_broker", "finish_restores", b"finish_restores", "follow_topics", b"follow_topics", "give_up_folders", b"give_up_folders", "give_up_replicas", b"give_up_replicas", "kind", b"kind", "note_missed_markers", b"note_missed_markers", "purge_expired_topics", b"purge_expired_topics", "pursue_goals", b"pursue_goals", "raise_archive_floors", b"raise_archive_floors", "reassign_partitions", b"reassign_partitions", "register_broker", b"register_broker", "release_replicas", b"release_replicas", "release_restores", b"release_restores", "remove_expired_tokens", b"remove_expired_tokens", "renew_delegation_token", b"renew_delegation_token", "report_directories", b"report_directories", "report_erased_replicas", b"report_erased_replicas", "report_log_ends", b"report_log_ends", "report_replicas", b"report_replicas", "restore_topics", b"restore_topics", "shut_down_broker", b"shut_down_broker", "undelete_topic", b"undelete_topic", "unfence_broker", b"unfence_broker", "unregister_broker", b"unregister_broker", "update_features", b"update_features"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["activate_controller", "register_broker", "fence_broker", "unfence_broker", "shut_down_broker", "alter_partitions", "create_topics", "delete_topics", "create_partitions", "alter_configs", "allocate_producer_ids", "elect_preferred_leaders", "report_log_ends", "report_replicas", "alter_quotas", "reassign_partitions", "elect_leaders", "unregister_broker", "update_features", "alter_scram_credentials", "create_acls", "delete_acls", "create_delegation_token", "renew_delegation_token", "expire_delegation_token", "remove_expired_tokens", "undelete_topic", "purge_expired_topics", "note_missed_markers", "commit_manifest", "raise_archive_floors", "restore_topics", "finish_restores", "release_restores", "alter_account", "pursue_goals", "change_mirror", "delete_mirror_link", "create_mirrored_topics", "follow_topics", "release_replicas", "give_up_replicas", "give_up_folders", "report_directories"]  # noqa: Y015
+    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["activate_controller", "register_broker", "fence_broker", "unfence_broker", "shut_down_broker", "alter_partitions", "create_topics", "delete_topics", "create_partitions", "alter_configs", "allocate_producer_ids", "elect_preferred_leaders", "report_log_ends", "report_replicas", "alter_quotas", "reassign_partitions", "elect_leaders", "unregister_broker", "update_features", "alter_scram_credentials", "create_acls", "delete_acls", "create_delegation_token", "renew_delegation_token", "expire_delegation_token", "remove_expired_tokens", "undelete_topic", "purge_expired_topics", "note_missed_markers", "commit_manifest", "raise_archive_floors", "restore_topics", "finish_restores", "release_restores", "alter_account", "pursue_goals", "change_mirror", "delete_mirror_link", "create_mirrored_topics", "follow_topics", "release_replicas", "give_up_replicas", "give_up_folders", "report_directories", "report_erased_replicas"]  # noqa: Y015
     _WhichOneofArgType_kind: _TypeAlias = _typing.Literal["kind", b"kind"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_kind) -> _WhichOneofReturnType_kind | None: ...
 
@@ -2420,9 +2490,12 @@ class DeleteTopics(_message.Message):
     TOPICS_FIELD_NUMBER: _builtins.int
     TIMESTAMP_MS_FIELD_NUMBER: _builtins.int
     UNDELETE_MS_FIELD_NUMBER: _builtins.int
+    DELETED_BY_FIELD_NUMBER: _builtins.int
     timestamp_ms: _builtins.int
     """The active controller adds its clock and ottla.topic.undelete.ms, unless that is 0."""
     undelete_ms: _builtins.int
+    deleted_by: _builtins.str
+    """The principal who deletes the topics, if it is known. From level 33 on."""
     @_builtins.property
     def topics(self) -> _containers.RepeatedCompositeFieldContainer[Global___TopicName]: ...
     def __init__(
@@ -2431,10 +2504,11 @@ class DeleteTopics(_message.Message):
         topics: _abc.Iterable[Global___TopicName] | None = ...,
         timestamp_ms: _builtins.int = ...,
         undelete_ms: _builtins.int = ...,
+        deleted_by: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["timestamp_ms", b"timestamp_ms", "topics", b"topics", "undelete_ms", b"undelete_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["deleted_by", b"deleted_by", "timestamp_ms", b"timestamp_ms", "topics", b"topics", "undelete_ms", b"undelete_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2448,12 +2522,15 @@ class UndeleteTopic(_message.Message):
     DELETED_NAME_FIELD_NUMBER: _builtins.int
     NAME_FIELD_NUMBER: _builtins.int
     VALIDATE_ONLY_FIELD_NUMBER: _builtins.int
+    DELETED_BY_FIELD_NUMBER: _builtins.int
     topic_id: _builtins.bytes
     deleted_name: _builtins.str
     """The name for which the broker has checked the client's rights."""
     name: _builtins.str
     """The name from now on."""
     validate_only: _builtins.bool
+    deleted_by: _builtins.str
+    """If set, the topic returns only if this principal deleted it. From level 33 on."""
     def __init__(
         self,
         *,
@@ -2461,10 +2538,11 @@ class UndeleteTopic(_message.Message):
         deleted_name: _builtins.str = ...,
         name: _builtins.str = ...,
         validate_only: _builtins.bool = ...,
+        deleted_by: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["deleted_name", b"deleted_name", "name", b"name", "topic_id", b"topic_id", "validate_only", b"validate_only"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["deleted_by", b"deleted_by", "deleted_name", b"deleted_name", "name", b"name", "topic_id", b"topic_id", "validate_only", b"validate_only"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

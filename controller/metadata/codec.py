@@ -728,6 +728,9 @@ def _deleted_topic_message(topic: DeletedTopic) -> pb.DeletedTopicRecord:
         message.undeletion.until_timestamp_ms = undeletion.until_timestamp_ms
         message.undeletion.configs.update(undeletion.configs)
         message.undeletion.lost_data.extend(undeletion.lost_data)
+        message.undeletion.deleted_by = undeletion.deleted_by
+        for broker_id, indexes in sorted(undeletion.erased.items()):
+            message.undeletion.erased.add(broker_id=broker_id, indexes=indexes)
     return message
 
 
@@ -739,6 +742,8 @@ def _deleted_topic_from_message(message: pb.DeletedTopicRecord) -> DeletedTopic:
             message.undeletion.until_timestamp_ms,
             dict(message.undeletion.configs),
             tuple(message.undeletion.lost_data),
+            message.undeletion.deleted_by,
+            {erased.broker_id: tuple(erased.indexes) for erased in message.undeletion.erased},
         )
     return DeletedTopic(
         message.topic_id,

@@ -38,7 +38,7 @@ from __future__ import annotations
 
 import copy
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import IntEnum
 from typing import Final, TypeAlias, assert_never
 
@@ -461,6 +461,10 @@ class UndeletionInfo:
     configs: Mapping[str, str]
     lost_data: tuple[int, ...] = ()
     """The brokers that may have lost data since the deletion."""
+    deleted_by: str = ""
+    """The principal who deleted the topic. If it is empty, only an administrator may undelete."""
+    erased: Mapping[int, tuple[int, ...]] = field(default_factory=dict)
+    """The partitions whose folders a broker has reported as gone, ascending, by broker id."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -15,6 +15,7 @@ from broker.api.handlers.spec import HandlerSpec, RequestContext
 from broker.api.quotas.client_quotas import MutationQuota
 from broker.api.security.access import Operation, RequiredAccess, ResourceType
 from broker.api.security.permissions import PermissionChecker
+from broker.api.security.session import ANONYMOUS
 from broker.control.commands import await_controller, clamp_client_timeout_ms, duplicate_names
 from ottla.core.configs.config_spec import shown
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -78,9 +79,11 @@ async def handle(
             to_delete.append(name)
     if to_delete:
         timeout_ms = clamp_client_timeout_ms(request.timeout_ms)
+        principal = context.session.principal
+        deleted_by = "" if principal == ANONYMOUS else principal  # many clients share that name
         try:
             outcomes = await await_controller(
-                services.controller.delete_topics(to_delete, timeout_ms), timeout_ms
+                services.controller.delete_topics(to_delete, timeout_ms, deleted_by), timeout_ms
             )
         except ProtocolError as error:
             for name in paced(to_delete):

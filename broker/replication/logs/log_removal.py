@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import asyncio
 from typing import TYPE_CHECKING
 
+from broker.replication.logs.erased_replicas import ErasedReplicaReporter
 from broker.replication.logs.folder_cleanup import FolderCleanup, FolderStatus, folder_status_of
 
 if TYPE_CHECKING:
@@ -27,6 +29,7 @@ class LogRemoval:
         self._metadata = metadata
         self._controller = controller
         self.cleanup = FolderCleanup(node_id, metadata, logs.unused)
+        self._erased = ErasedReplicaReporter(node_id, logs, metadata, controller)
 
     def drop_log(self, key: PartitionKey) -> None:
         """Close a log that this broker does not serve any more.
@@ -52,4 +55,6 @@ class LogRemoval:
         broker has caught up with the metadata.
         """
         await self._controller.unfenced.wait()
-        await self.cleanup.run()
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(self.cleanup.run())
+            tasks.create_task(self._erased.run())

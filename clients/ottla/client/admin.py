@@ -323,7 +323,10 @@ class Admin(ClientContext):
             raise failure
 
     def list_deleted_topics(self) -> list[UndeletableTopic]:
-        """Return the deleted topics that can be undeleted, oldest deletion first."""
+        """Return the deleted topics that are kept for an undeletion, oldest deletion first.
+
+        Only an administrator sees those that other users have deleted.
+        """
         return deleted.list_deleted(self._cluster)
 
     def undelete_topic(

@@ -159,6 +159,10 @@ class Level:
     """
     OFFSET_USE: Final = 33
     """A committed offset stores how long its group has used it."""
+    DELETING_PRINCIPALS: Final = 33
+    """A deleted topic stores the principal who deleted it."""
+    ERASED_REPLICAS: Final = 33
+    """Brokers report the replicas of deleted topics whose folders they lack."""
 
     SERVING_MIN: Final = 31
     """The lowest level at which brokers serve. The active controller raises a lower one."""

@@ -11,6 +11,7 @@ from ottla.core.identifiers import uuid_text
 from tests.advice.case import case
 from tests.advice.site import TOPIC
 from tests.support.storage.rot import flip
+from tests.support.waiting import wait_until
 
 ALONE = {"brokers": 1, "replication_factor": 1}
 
@@ -114,10 +115,10 @@ def one_command_gives_up_all_removed_segments_of_a_partition(site):
 @case("undeleted_log_missing", **ALONE, settings={"ottla.topic.undelete.ms": 3_600_000})
 def the_folder_of_an_undeleted_topic_is_gone(site):
     site.ottla("topic", "delete", TOPIC, "--yes")
-    site.stop(1)
+    # The running broker does not notice the removal, so the undeletion is accepted.
+    wait_until(lambda: any(site.log_directory(1).glob(f"{TOPIC}-0*-kept")))
     (kept,) = site.log_directory(1).glob(f"{TOPIC}-0*")
     shutil.rmtree(kept)
-    restart(site, 1)
     site.ottla("topic", "undelete", TOPIC, code=None)
     site.accept_loss(TOPIC)
 

@@ -293,6 +293,7 @@ class ScriptedController:
 
     def __init__(self) -> None:
         self.calls: list[tuple[str, Any, dict[str, Any]]] = []
+        self.deleted_by: str | None = None
         self.respond: Callable[..., Any] = lambda *_: []
         self.error: Exception | None = None
         self.gate: asyncio.Event | None = None
@@ -309,7 +310,8 @@ class ScriptedController:
     async def create_topics(self, topics: Any, **options: Any) -> Any:
         return await self._call("create_topics", topics, **options)
 
-    async def delete_topics(self, topics: Any, timeout_ms: int) -> Any:
+    async def delete_topics(self, topics: Any, timeout_ms: int, deleted_by: str = "") -> Any:
+        self.deleted_by = deleted_by
         return await self._call("delete_topics", topics, timeout_ms=timeout_ms)
 
     async def create_partitions(self, topics: Any, **options: Any) -> Any:

@@ -44,6 +44,9 @@ class IsrController:
             raise response
         return response
 
+    async def report_erased_replicas(self, topic_id: bytes, indexes: Sequence[int]) -> None:
+        pass
+
 
 class Node:
     """A replica manager of broker 1; every dial fails and is noted."""

@@ -280,7 +280,7 @@ def _controller(changed: list[str], topic_id: bytes, token: DelegationToken) -> 
     def created(topics: list[NewTopic]) -> list[TopicResult]:
         return [_topic_result(topic.name, topic_id) for topic in topics]
 
-    def deleted(names: list[str], timeout_ms: int) -> list[TopicResult]:
+    def deleted(names: list[str], timeout_ms: int, deleted_by: str) -> list[TopicResult]:
         code = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
         return [
             _topic_result(TOPIC, topic_id)

@@ -189,3 +189,82 @@ def test_too_many_kept_partitions_purge_a_repeated_name_first_and_then_the_oldes
         topic_ids.append(delete(cluster, name).topic_id)
     assert [topic_ids.index(topic_id) for topic_id in cluster.state.deleted_partitions] == kept
     assert remembered(cluster) == [*names]
+
+
+def deleted_by_bob(cluster: Cluster) -> bytes:
+    cluster.topic("t", [1])
+    topics = [pb.TopicName(name="t")]
+    command = pb.DeleteTopics(topics=topics, undelete_ms=100, deleted_by="User:bob")
+    return cluster.do(delete_topics=command).topics[0].topic_id
+
+
+def may_undelete(cluster: Cluster, topic_id: bytes, principal: str) -> bool:
+    cluster.state, _ = decode_snapshot(encode_snapshot(cluster.state, 1))
+    command = pb.UndeleteTopic(
+        topic_id=topic_id, deleted_name="t", name="t", deleted_by=principal, validate_only=True
+    )
+    code = cluster.do(undelete_topic=command).error_code
+    assert code in (0, ErrorCode.TOPIC_AUTHORIZATION_FAILED)
+    return not code
+
+
+def change_bob(cluster: Cluster, add: tuple[int, ...] = (), remove: tuple[int, ...] = ()) -> None:
+    command = pb.AlterScramCredentials()
+    for mechanism in add:
+        command.upsertions.add(
+            user="bob",
+            mechanism=mechanism,
+            iterations=4096,
+            salt=b"s",
+            stored_key=b"k",
+            server_key=b"k",
+        )
+    for mechanism in remove:
+        command.deletions.add(user="bob", mechanism=mechanism)
+    assert not any(item.error_code for item in cluster.do(alter_scram_credentials=command).items)
+
+
+@pytest.mark.parametrize("level", [32, 33])
+def test_from_level_33_a_deletion_remembers_its_principal(level: int) -> None:
+    cluster = Cluster(1, level=level)
+    topic_id = deleted_by_bob(cluster)
+    assert may_undelete(cluster, topic_id, "User:bob") == (level == 33)
+    assert not may_undelete(cluster, topic_id, "User:eve")
+    assert may_undelete(cluster, topic_id, "")
+
+
+def test_a_deletion_outlasts_new_passwords_but_not_the_removal_of_its_user() -> None:
+    cluster = Cluster(1)
+    change_bob(cluster, add=(1,))
+    topic_id = deleted_by_bob(cluster)
+    change_bob(cluster, add=(1,))
+    change_bob(cluster, add=(2,), remove=(1,))
+    assert may_undelete(cluster, topic_id, "User:bob")
+    change_bob(cluster, remove=(2,))
+    assert not may_undelete(cluster, topic_id, "User:bob")
+
+
+def test_a_new_user_cannot_undelete_what_an_earlier_one_of_that_name_deleted() -> None:
+    cluster = Cluster(1)
+    topic_id = deleted_by_bob(cluster)
+    change_bob(cluster, add=(1, 2))
+    assert not may_undelete(cluster, topic_id, "User:bob")
+
+
+@pytest.mark.parametrize(
+    ("erased", "is_refused"),
+    [({1: [0, 1], 2: [0, 1]}, True), ({1: [0, 1]}, False), ({1: [0, 1], 2: [0]}, False)],
+)
+def test_an_undeletion_is_refused_only_if_every_replica_is_erased(
+    erased: dict[int, list[int]], is_refused: bool
+) -> None:
+    cluster = Cluster(2)
+    cluster.topic("t", [1, 2], [2, 1])
+    topic_id = delete(cluster).topic_id
+    for broker_id, indexes in erased.items():
+        report = pb.ReportErasedReplicas(topic_id=topic_id, indexes=indexes)
+        report.broker_id, report.broker_epoch = broker_id, cluster.epoch(broker_id)
+        assert not cluster.do(report_erased_replicas=report).error_code
+    cluster.state, _ = decode_snapshot(encode_snapshot(cluster.state, 1))
+    assert ("is erased" in undelete(cluster, topic_id).message) == is_refused
+    assert ("t" in cluster.state.topic_ids) != is_refused

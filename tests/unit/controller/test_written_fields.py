@@ -44,6 +44,20 @@ MIRROR_COMMANDS = frozenset(
 RECORDS_SINCE_28 = frozenset(
     {"mirror_link", "remove_mirror_link", "mirrored_topic", "remove_mirrored_topic"}
 )
+DELETION_FIELDS_SINCE_33 = frozenset(
+    {
+        "Command.report_erased_replicas",
+        "DeleteTopics.deleted_by",
+        "UndeleteTopic.deleted_by",
+        "Undeletion.deleted_by",
+        "Undeletion.erased",
+        *(
+            f"{kind.DESCRIPTOR.name}.{field.name}"
+            for kind in (pb.ErasedReplicas, pb.ReportErasedReplicas)
+            for field in kind.DESCRIPTOR.fields
+        ),
+    }
+)
 SINCE = {
     26: frozenset(
         {
@@ -129,6 +143,7 @@ SINCE = {
                 )
                 for field in kind.fields
                 if (kind.name, field.name) != ("DeletedTopicRecord", "leader_epoch")
+                and f"{kind.name}.{field.name}" not in DELETION_FIELDS_SINCE_33
             ),
             "Command.alter_account",
             "BrokerRecord.marked_epoch",
@@ -240,7 +255,9 @@ SINCE = {
             "PartitionRecord.resume_offset",
         }
     ),
-    33: frozenset({"PartitionRecord.outsiders", "ScramCredentialRecord.is_paired"}),
+    33: frozenset(
+        {"PartitionRecord.outsiders", "ScramCredentialRecord.is_paired", *DELETION_FIELDS_SINCE_33}
+    ),
 }
 """Fields of later levels. Add a new field to its level here; it may not be set below that."""
 WITHOUT_LEVEL = frozenset({"ProducerIdsRecord.stale_producer_id_end"})

@@ -1,7 +1,8 @@
 """Serves the admin request that lists the deleted topics that can still be undeleted.
 
-A user with the right Delete on the cluster may describe every such topic. `Work` runs the listing
-in slices, between which other tasks run.
+A client sees the topics that it has deleted itself, and an administrator sees all
+(handlers/deleted_topics.py). Both also need Describe on the topic, or Delete on the cluster. `Work`
+runs the listing in slices, between which other tasks run.
 """
 
 from __future__ import annotations
@@ -10,8 +11,10 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from broker.api.handlers.calls.serving import CallContext, CallHandler
+from broker.api.handlers.deleted_topics import is_administrator
 from broker.api.security.access import Operation, RequiredAccess, ResourceType
 from broker.api.security.permissions import PermissionChecker
+from controller.decisions.deletion_commands import erased_partition_count
 from ottla.core.identifiers import uuid_text
 from ottla.protocol.calls import table
 from ottla.protocol.calls.call import NoArguments
@@ -34,9 +37,10 @@ async def list_deleted_topics(
 
 
 def deleted_topics(services: BrokerServices, session: Session) -> tuple[DeletedTopic, ...]:
-    """Return the topics that can be undeleted, and that the client may describe."""
+    """Return the topics that are kept for an undeletion, and that the client may see."""
     state = services.metadata.state
     may_describe = PermissionChecker(services.authorizer, session, _DESCRIBE_TOPIC_ACCESS)
+    sees_all = is_administrator(services, session)
     return tuple(
         DeletedTopic(
             topic.name,
@@ -44,9 +48,12 @@ def deleted_topics(services: BrokerServices, session: Session) -> tuple[DeletedT
             len(state.deleted_partitions[topic.topic_id]),
             undeletion.deleted_timestamp_ms,
             undeletion.until_timestamp_ms,
+            erased_partition_count(state.deleted_partitions[topic.topic_id], undeletion),
         )
         for topic, undeletion in paced([*state.undeletable_topics()])
-        if topic.topic_id in state.deleted_partitions and may_describe.covers(topic.name)
+        if topic.topic_id in state.deleted_partitions
+        and (sees_all or undeletion.deleted_by == session.principal)
+        and may_describe.covers(topic.name)
     )
 
 

@@ -376,7 +376,11 @@ def _warn_of_newer_copy(admin: Admin, name: str, plan: RestorePlan) -> None:
     except OttlaError:
         return  # A user may restore without being allowed to list deleted topics.
     for topic in deleted:
-        if topic.name == name and topic.deleted_timestamp_ms > plan.timestamp_ms:
+        if (
+            topic.name == name
+            and topic.deleted_timestamp_ms > plan.timestamp_ms
+            and not topic.is_erased
+        ):
             undelete = next_steps.command(
                 "topic", "undelete", name, f"--id={uuid_text(topic.topic_id)}", "--as", "NAME"
             )

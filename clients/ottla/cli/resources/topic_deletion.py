@@ -148,11 +148,14 @@ def delete(
 
 
 def _delete(admin: Admin, name: str, *, purge: bool) -> None:
+    from ottla.client.administration.deleted import keeps_deleted_topics
+    from ottla.protocol.extensions.deleted_topics import deleted_name
+
     topic_id = admin.describe_topic(name).topic_id if purge else None
     admin.delete_topic(name)
-    for topic in admin.list_deleted_topics() if purge else ():
-        if topic.topic_id == topic_id:
-            admin.purge_topic(topic)
+    # The list of deleted topics may hide this one, so purge it by its id.
+    if topic_id is not None and keeps_deleted_topics(admin.cluster):
+        admin.delete_topic(deleted_name(name, topic_id))
 
 
 def _topics_to_purge(
@@ -212,7 +215,7 @@ def _note_how_to_undelete(bootstrap: str | None, names: set[str]) -> None:
 
     with _best_effort_admin(bootstrap) as admin:
         for name, topic in {topic.name: topic for topic in admin.list_deleted_topics()}.items():
-            if name in names:
+            if name in names and not topic.is_erased:
                 until = _time_text(topic.until_timestamp_ms)
                 note(
                     f"'ottla topic undelete {name}' brings it back until {until}, unless a disk "
@@ -403,6 +406,8 @@ def undelete(
     created the name again, use --as: both topics then keep their records. The exit code is 1 if a
     partition cannot be read afterwards.
 
+    Only the user who deleted the topic, or an administrator of the cluster, can undelete it.
+
     Examples:
 
       ottla topic undelete orders
@@ -504,13 +509,22 @@ def list_deleted(admin: Admin, *, json_output: bool) -> None:
                     uuid_text(topic.topic_id),
                     str(topic.partition_count),
                     _time_text(topic.deleted_timestamp_ms),
-                    _time_text(topic.until_timestamp_ms),
+                    _kept_until_text(topic),
                 ]
                 for topic in topics
             ],
         )
     else:
         say("No topic can be undeleted.")
+
+
+def _kept_until_text(topic: UndeletableTopic) -> str:
+    if topic.is_erased:
+        return "erased: cannot be undeleted"
+    until = _time_text(topic.until_timestamp_ms)
+    if count := topic.erased_partition_count:
+        return f"{until} ({_count_with_noun(count, 'partition')} erased)"
+    return until
 
 
 def _select_deleted_topic(
@@ -528,7 +542,9 @@ def _select_deleted_topic(
         raise ProtocolError(
             ErrorCode.UNKNOWN_TOPIC_OR_PARTITION,
             f"no deleted topic '{name}' is kept: it was not deleted, is undeleted already, was "
-            "purged, or was deleted longer ago than the controllers' ottla.topic.undelete.ms",
+            "purged, or was deleted longer ago than the controllers' ottla.topic.undelete.ms; or "
+            "only an administrator may see it, since the cluster does not know you as the user "
+            "who deleted it",
         )
     choices = ", ".join(
         f"--id {text} (deleted at {_time_text(topic.deleted_timestamp_ms)})"

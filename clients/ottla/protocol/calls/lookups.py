@@ -55,3 +55,4 @@ class DeletedTopic:
     partition_count: int
     deleted_timestamp_ms: int
     until_timestamp_ms: int
+    erased_partition_count: int = 0

@@ -288,7 +288,8 @@ DELETED_LIST: Final = Call(
     tuple[lookups.DeletedTopic, ...],
     None,
     changes=False,
-    other_rights="DESCRIBE on a topic, or DELETE on the cluster, to see that topic",
+    other_rights="DESCRIBE on a topic, or DELETE on the cluster, to see that topic; also ALTER on "
+    "the cluster if another user deleted it",
     reads_from=Source.METADATA,
 )
 HIDDEN_CHECK: Final = Call(

@@ -22,13 +22,20 @@ UNDELETE: Final = "ottla.undelete.topic.id"
 
 @dataclass(frozen=True, slots=True)
 class UndeletableTopic:
-    """A deleted topic that can be undeleted until `until_timestamp_ms`."""
+    """A deleted topic that can be undeleted until `until_timestamp_ms`, unless it is erased."""
 
     name: str
     topic_id: Uuid
     partition_count: int
     deleted_timestamp_ms: int
     until_timestamp_ms: int
+    erased_partition_count: int = 0
+    """How many partitions no broker has any longer, usually because disks filled."""
+
+    @property
+    def is_erased(self) -> bool:
+        """Whether all partitions are erased, so that the cluster refuses an undeletion."""
+        return self.erased_partition_count == self.partition_count
 
     def as_json(self) -> dict[str, Any]:
         return {**asdict(self), "topic_id": uuid_text(self.topic_id)}
@@ -47,6 +54,7 @@ class UndeletableTopic:
                 int(values["partition_count"]),
                 int(values["deleted_timestamp_ms"]),
                 int(values["until_timestamp_ms"]),
+                int(values.get("erased_partition_count", 0)),
             )
         except (KeyError, TypeError, ValueError) as error:
             raise DecodeError(f"not the description of a deleted topic: {error!r}") from error

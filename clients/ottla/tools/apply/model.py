@@ -152,6 +152,8 @@ class State(Resources):
     may not list them.
     """
     sees_all_topics: bool = True
+    sees_all_deletions: bool = True
+    """Whether `undeletable_topics` includes the topics that other users have deleted."""
     has_authorizer: bool = True
     super_users: frozenset[str] = frozenset()
     allow_if_no_acl: bool = False

@@ -38,6 +38,8 @@ from ottla.core.configs.topic_configs import TOPIC_CONFIGS, topic_defaults
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.security.acls import AclPermission, Operation, ResourceType
 from ottla.protocol.api import ApiKey
+from ottla.protocol.messages.describe_cluster_request import DescribeClusterRequest
+from ottla.protocol.messages.describe_cluster_response import DescribeClusterResponse
 from ottla.protocol.messages.list_config_resources_request import ListConfigResourcesRequest
 from ottla.protocol.messages.list_config_resources_response import ListConfigResourcesResponse
 from ottla.tools.apply.model import (
@@ -82,6 +84,7 @@ def observe(admin: Admin, sections: Collection[str], wanted: Declaration | None 
     if wanted and "settings" in sections:
         with _suppress_unauthorized():
             state.undeletable_topics = {topic.name for topic in admin.list_deleted_topics()}
+        state.sees_all_deletions = not state.has_authorizer or _may_alter_cluster(admin)
     if wanted:
         with _suppress_unauthorized(), contextlib.suppress(UnsupportedApiError):
             state.mirrors = [admin.mirror_status(link.name) for link in admin.list_mirrors()]
@@ -257,6 +260,16 @@ def _sees_all_topics(admin: Admin, state: State) -> bool:
     # Probe with a random topic name. The user may describe that name only if an ACL covers all
     # topics.
     return not hides_some and not _forbidden_topics(admin, [f"-{secrets.token_hex(8)}"])
+
+
+def _may_alter_cluster(admin: Admin) -> bool:
+    def attempt() -> bool:
+        request = DescribeClusterRequest(include_cluster_authorized_operations=True)
+        response = admin.cluster.ask(ApiKey.DESCRIBE_CLUSTER, request, DescribeClusterResponse)
+        check_code(response.error_code, "the cluster", response.error_message)
+        return bool(response.cluster_authorized_operations & 1 << Operation.ALTER)
+
+    return admin.cluster.retry("describing the cluster", attempt)
 
 
 def _read_groups(admin: Admin, state: State, wanted: Declaration | None) -> None:

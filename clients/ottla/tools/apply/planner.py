@@ -154,6 +154,8 @@ class _Planner:
         ]
         if not state.sees_all_topics:
             unreadable_topics.append("topics that you may not see")
+        elif not state.sees_all_deletions:
+            unreadable_topics.append("topics that other users have deleted, if undeleted")
         for overrides in _WORST_CASE_TOPIC_SETTINGS:
             if reason := loss(
                 Layers(overrides, old_defaults), Layers(overrides, new_defaults), state.defaults

@@ -248,3 +248,12 @@ def test_a_dry_run_fails_if_the_deletion_would(ottla, command, settings, error):
     ottla.kafka.topic_configs["t"] = settings
     done = ottla("topic", *command.split(), "--dry-run")
     assert (done.code, error in done.errors) == (bool(error), True)
+
+
+@pytest.mark.parametrize(
+    ("erased", "text"), [(1, "(1 partition erased)"), (2, "erased: cannot be undeleted")]
+)
+def test_the_list_of_deleted_topics_says_what_is_erased(ottla, monkeypatch, erased, text):
+    deleted = UndeletableTopic("gone", b"d" * 16, 2, 0, 1, erased)
+    monkeypatch.setattr("ottla.client.Admin.list_deleted_topics", lambda _: [deleted])
+    assert text in ottla("topic", "list", "--deleted").text

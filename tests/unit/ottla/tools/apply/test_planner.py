@@ -68,6 +68,7 @@ def test_a_default_counts_for_a_topic_that_can_be_undeleted() -> None:
     longer, shorter = "settings: {log.retention.ms: -1}", "settings: {log.retention.ms: 7d}"
     assert consents(planned(longer, shorter, undeletable_topics={"a"})) == [Consent.DATA_LOSS]
     assert not planned(shorter, longer, undeletable_topics={"a"}).risks
+    assert consents(planned(longer, shorter, sees_all_deletions=False)) == [Consent.DATA_LOSS]
 
 
 def test_the_default_of_every_broker_counts() -> None:
