@@ -195,8 +195,6 @@ class _Campaign:
                 for node in cluster.node_ids
                 for problem in problems_of_broker(cluster.address(node), node, cluster.security)
                 if problem.kind not in EXPECTED_PROBLEMS
-                # A killed leader may have had records that it never acknowledged.
-                and "-stray has records that its partition lacks" not in problem.cause
             ],
         )
         assert cluster.stop_all(), "not every node stopped cleanly"

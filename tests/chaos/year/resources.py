@@ -74,8 +74,6 @@ def of_process(pid: int) -> dict[str, int]:
 def of_disks(cluster: Path, archive: Path, skipped_topics: Collection[str]) -> dict[str, int]:
     files = internal_bytes = 0
     for folder, _, names in os.walk(cluster):
-        if folder.endswith("-stray"):  # it stays for as long as its partition keeps the records
-            continue
         topic = os.path.basename(folder).rpartition("-")[0]
         files += 0 if topic in skipped_topics else len(names)
         for name in names if topic.startswith("_") else ():
