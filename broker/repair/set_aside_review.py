@@ -27,6 +27,7 @@ from ottla.core.health.gaps import GAP_OFFSETS_MIN
 from ottla.core.health.problems import Problem, ProblemKind, named
 from ottla.core.health.remedies import salvage_steps
 from ottla.core.health.steps import Action, manual_step
+from ottla.core.levels import Level
 from ottla.record.batch import iter_headers
 from storage.names import DAMAGED_FOLDER_SUFFIX, STRAY_FOLDER_SUFFIX
 from storage.process.tasks import next_tick
@@ -47,8 +48,6 @@ if TYPE_CHECKING:
     from storage.manager.manager import LogManager
     from storage.manager.unused_folders import UnusedFolder
 
-LEVEL_MIN: Final = 33
-"""The first `metadata.version` with the request `describe_leader` and the file `keep`."""
 REVIEW_INTERVAL_MS: Final = 5_000
 PIECES_PER_REVIEW: Final = 50
 """The most pieces of 1 MiB that one review reads from leaders, for all folders together."""
@@ -119,7 +118,7 @@ class SetAsideReview:
 
     async def review(self) -> None:
         """Remove the expired folders, and continue the comparison of the others."""
-        if finalized_level(self._metadata.state) < LEVEL_MIN:
+        if finalized_level(self._metadata.state) < Level.STRAY_EXPIRY:
             return
         folders = await asyncio.to_thread(self._logs.unused.find_set_aside)
         self._comparisons = {f: self._comparisons[f] for f in folders if f in self._comparisons}

@@ -163,6 +163,8 @@ class Level:
     """A deleted topic stores the principal who deleted it."""
     ERASED_REPLICAS: Final = 33
     """Brokers report the replicas of deleted topics whose folders they lack."""
+    STRAY_EXPIRY: Final = 33
+    """Brokers compare set-aside folders with their leaders, and remove expired stray folders."""
 
     SERVING_MIN: Final = 31
     """The lowest level at which brokers serve. The active controller raises a lower one."""
