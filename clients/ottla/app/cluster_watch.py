@@ -145,7 +145,8 @@ class ClusterWatch:
         if not is_of_cluster:
             self.probe_if_in_doubt()
         elif self._probed_outages != self.outages:
-            self._probe()
+            # Requests that waited for the cluster would register their schemas in any order.
+            self._probe(is_quick=True)
 
     def _probe_once(self) -> None:
         try:
