@@ -3,14 +3,13 @@
 import json
 import random
 import re
+import struct
 import time
 from pathlib import Path
 
 import confluent_kafka
 import pytest
 
-from ottla.client import Producer
-from ottla.client.producing.accumulator import Batch
 from ottla.testing import Cluster
 from tests.support.client.command_line import run_in_process
 from tests.support.storage.cut_batches import PAIRS, cut_batch
@@ -35,11 +34,15 @@ def write(cluster, topic, pairs):
     assert errors == [None] * len(pairs)
 
 
-def write_cut_batch(cluster, topic):
+def write_cut_batch(cluster, topic, offset):
+    """A leader refuses this batch, but a log of an earlier release can have it."""
     cut = bytearray(cut_batch(timestamp_ms=int(time.time() * 1000)))
-    with pytest.MonkeyPatch.context() as patch, Producer(cluster.bootstrap) as producer:
-        patch.setattr(Batch, "encode", lambda *_, **__: cut)
-        producer.send(topic, b"")
+    struct.pack_into(">q", cut, 0, offset)
+    struct.pack_into(">i", cut, 12, 0)  # the leader epoch
+    cluster.kill(1)
+    with open(f"{cluster.directory}/node-1/log/{topic}-0/{0:020}.log", "ab") as file:
+        file.write(cut)
+    cluster.start(1)
 
 
 def read(cluster, topic, offset=confluent_kafka.OFFSET_BEGINNING):
@@ -92,7 +95,7 @@ def test_the_readable_records_before_a_cut_can_be_saved(cluster):
 
     topic = cluster.fresh_topic(partitions=1)
     write(cluster, topic, [(b"earlier", b"intact")])
-    write_cut_batch(cluster, topic)
+    write_cut_batch(cluster, topic, 1)
     stored = consume("--to-end")
     assert stored.text == "intact\n"
     assert "continue at offset 201" in str(stored)
@@ -106,7 +109,7 @@ def test_the_manuals_procedure_finds_and_removes_a_cut_batch(cluster):
         return run_in_process(*line.split(), "--bootstrap", cluster.bootstrap, code=0)
 
     topic = cluster.fresh_topic(partitions=1)
-    write_cut_batch(cluster, topic)
+    write_cut_batch(cluster, topic, 0)
     verify = ("log", "verify", "--deep", "--verbose", f"{cluster.directory}/node-1/log/{topic}-0")
     report = str(run_in_process(*verify, code=1))
     assert "offsets 0 to 199 has a valid CRC, but" in report
