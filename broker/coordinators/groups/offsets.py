@@ -356,6 +356,15 @@ def unused_since_ms(committed: CommittedOffset, group: Group) -> int:
     return max(committed.commit_timestamp_ms, group.empty_since_ms or 0)
 
 
+def _is_expired(
+    committed: CommittedOffset, group: Group, timestamp_ms: int, retention_ms: int | None
+) -> bool:
+    expiry_ms = committed.expire_timestamp_ms
+    if expiry_ms is None and retention_ms is not None:
+        expiry_ms = unused_since_ms(committed, group) + retention_ms
+    return expiry_ms is not None and timestamp_ms >= expiry_ms
+
+
 def expire_offsets_and_group(
     group: Group,
     store: OffsetStore,
@@ -375,10 +384,7 @@ def expire_offsets_and_group(
     expired_count = 0
     for topic, partitions in expirable_topics(group, store, spared):
         for partition, committed in paced(partitions.items()):
-            expiry_ms = committed.expire_timestamp_ms
-            if expiry_ms is None and retention_ms is not None:
-                expiry_ms = unused_since_ms(committed, group) + retention_ms
-            if expiry_ms is not None and timestamp_ms >= expiry_ms:
+            if _is_expired(committed, group, timestamp_ms, retention_ms):
                 turn.append(OffsetRecord(group_id, topic, partition, None))
                 expired_count += 1
     offset_count = sum(map(len, store.of_group(group_id).values()))

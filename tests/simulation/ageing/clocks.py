@@ -66,11 +66,12 @@ class WrongClocks:
             allowed = deletable(*arguments, **options | {"timestamp_ms": latest_ms()})
             return check("a segment", deletable(*arguments, **options), allowed)
 
-        def offset(committed: Any, group: Any, timestamp_ms: int, settings: Any) -> bool:
+        def offset(committed: Any, group: Any, timestamp_ms: int, retention_ms: Any) -> bool:
             if committed.commit_timestamp_ms < EPOCH_MS - _SLACK_MS:
                 self._world.ledger.fail("a commit is stamped before its true time")
-            allowed = is_expired(committed, group, latest_ms(), settings)
-            return check("an offset", is_expired(committed, group, timestamp_ms, settings), allowed)
+            allowed = is_expired(committed, group, latest_ms(), retention_ms)
+            decided = is_expired(committed, group, timestamp_ms, retention_ms)
+            return check("an offset", decided, allowed)
 
         def tombstone(batches: BatchFilter, header: Any) -> bool:
             allowed = EPOCH_MS <= (header.delete_horizon_ms or EPOCH_MS) <= latest_ms()
