@@ -18,6 +18,8 @@ NIL_UUID: Uuid = bytes(16)
 TOPIC_NAME_LENGTH_MAX = 249  # so that "name-partition" with its suffixes fits a 255-byte file name
 RETRY_GROUP_PREFIX = "ottla-dlt."
 """The offsets of groups with this prefix mark finished dead letters, and never expire."""
+AUDIT_TOPIC = "__ottla_audit"
+"""The default of `audit.log.topic`. Only brokers write it, and only administrators read it."""
 _TOPIC_NAME = re.compile(r"[a-zA-Z0-9._-]+")
 
 

@@ -165,6 +165,8 @@ class Level:
     """Brokers report the replicas of deleted topics whose folders they lack."""
     STRAY_EXPIRY: Final = 33
     """Brokers compare set-aside folders with their leaders, and remove expired stray folders."""
+    AUDIT_TOPIC: Final = 33
+    """Brokers record changes in the topic `__ottla_audit` by default."""
 
     SERVING_MIN: Final = 31
     """The lowest level at which brokers serve. The active controller raises a lower one."""
