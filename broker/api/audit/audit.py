@@ -41,6 +41,8 @@ from broker.api.audit.changes import (
     ChangedResource,
     ChangeSpec,
     changed_resources,
+    has_password,
+    password_additions,
     users_given_passwords,
 )
 from broker.api.audit.entry import (
@@ -52,6 +54,7 @@ from broker.api.audit.entry import (
 from broker.api.audit.refusals import refused_resources, resource_name_of
 from broker.api.audit.rotated_file import RotatedFile
 from broker.api.audit.settings import AuditSettings
+from broker.api.audit.summary import attempted_user_text
 from broker.api.audit.topic import AuditTopic
 from broker.api.handlers.spec import HandlerSpec, Reply, RequestContext, Response
 from broker.api.security.access import CLUSTER_NAME, Operation, ResourceType
@@ -60,7 +63,6 @@ from broker.api.security.sasl.authentication import State
 from broker.api.security.session import Session
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import uuid_text
-from ottla.core.security.scram import ScramMechanism
 from ottla.protocol.api import ApiKey
 from ottla.protocol.entities import EntityType, entities
 from storage.process.slicing import paced, pause
@@ -246,9 +248,17 @@ class Audit:
                 )
             )
 
-    def note_refused_login(self, session: Session, api: ApiKey, reason: str) -> None:
+    def note_refused_login(
+        self,
+        session: Session,
+        api: ApiKey,
+        reason: str,
+        name: str | None = None,
+        *,
+        is_user: bool = False,
+    ) -> None:
         """Make an entry for a client that failed to authenticate. `api` is the request that was
-        refused.
+        refused. `name` is the name that the client tried, and `is_user` whether a user has it.
         """
         self._add_entry(
             AuditEntry(
@@ -262,6 +272,7 @@ class Audit:
                 resource_name=None,
                 error=ErrorCode.SASL_AUTHENTICATION_FAILED,
                 reason=truncate_text(reason),
+                attempted_user=attempted_user_text(name, is_user=is_user) if name else None,
             )
         )
 
@@ -282,13 +293,11 @@ class Audit:
             # Look up the token's id first, because the request may delete the token.
             token = services.tokens.find_by_hmac(request.hmac)
             change_spec = dataclasses.replace(change_spec, name=lambda _: token and token.token_id)
-        if users := users_given_passwords(spec.api_key, request):
-            # The same request adds a user and changes a password.
-            known = services.metadata.state.scram_credentials
-            additions = {
-                user: {"is_new_user": not any((user, kind) in known for kind in ScramMechanism)}
-                for user in paced(users)
-            }
+        users = users_given_passwords(spec.api_key, request)
+        if users or spec.api_key is ApiKey.ALTER_USER_SCRAM_CREDENTIALS:
+            state = services.metadata.state
+            is_new_by_user = {user: not has_password(state, user) for user in paced(users)}
+            additions = partial(password_additions, lambda: services.metadata.state, is_new_by_user)
             change_spec = dataclasses.replace(change_spec, additions=additions)
         reply: Reply[Response] | Exception
         try:
@@ -336,12 +345,12 @@ class Audit:
         """Make an entry for each changed resource. A dry run gets entries only for its refusals."""
         is_dry_run = getattr(request, "validate_only", False)
         operation = spec.access[0].operation.name if spec.access else None
-        additions = change_spec.additions or {}
+        additions = change_spec.additions or (lambda _: {})
         try:
             for number, changed_resource in enumerate(changes, 1):
                 if not is_dry_run or changed_resource.error in ACCESS_DENIED_CODES:
                     change = (
-                        changed_resource.change | additions.get(changed_resource.name, {})
+                        changed_resource.change | additions(changed_resource)
                         if change_may_have_applied(changed_resource.error)
                         else None
                     )
@@ -428,7 +437,11 @@ class Audit:
         """Make an entry if this SASL request has failed or has completed the login."""
         sasl = context.session.sasl
         if sasl is not None and sasl.state is State.FAILED:
-            self.note_refused_login(context.session, spec.api_key, sasl.fault)
+            name = sasl.failed_user
+            is_user = has_password(services.metadata.state, name)
+            self.note_refused_login(
+                context.session, spec.api_key, sasl.fault, name, is_user=is_user
+            )
         elif (
             spec.api_key is ApiKey.SASL_AUTHENTICATE
             and sasl is not None

@@ -26,8 +26,10 @@ from broker.api.audit.partitions import (
 from broker.api.audit.refusals import first_error, resource_name_of
 from broker.api.audit.summary import call_resource_name, enum_name, redacted_call_arguments, summary
 from broker.api.configs.resources import BROKER_TYPE, KINDS_BY_TYPE
+from controller.metadata.state import ClusterState
 from ottla.core.security.accounts import USERS
 from ottla.core.security.acls import Operation, ResourceType
+from ottla.core.security.scram import ScramMechanism
 from ottla.protocol.api import ApiKey
 from storage.process.slicing import paced
 
@@ -83,8 +85,8 @@ class ChangeSpec:
     """
     describe: Callable[[Any, int], Iterator[ChangedResource]] | None = None
     """Finds the changes from a request and its error code, in place of the fields above."""
-    additions: Mapping[Any, dict[str, Any]] | None = None
-    """Further fields of the change, by resource name, that are known only before the change."""
+    additions: Callable[[ChangedResource], dict[str, Any]] | None = None
+    """Returns further fields of a change, which neither the request nor the response has."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -196,6 +198,32 @@ def users_given_passwords(api_key: ApiKey, request: Any) -> list[str | None]:
     if api_key is ApiKey.OTTLA_CALL and request.name == "/user/set-password":
         return [call_resource_name(request.arguments, "name")]
     return []
+
+
+def has_password(state: ClusterState, user: str | None) -> bool:
+    return user is not None and any(
+        (user, mechanism) in state.scram_credentials for mechanism in ScramMechanism
+    )
+
+
+def password_additions(
+    current_state: Callable[[], ClusterState],
+    is_new_by_user: Mapping[str | None, bool],
+    changed: ChangedResource,
+) -> dict[str, Any]:
+    """Return the fields that report whether a change of a password created or deleted its user.
+
+    Kafka has no request for either: a user exists as long as it has a password. `is_new_by_user`
+    is from before the change.
+    """
+    if "deletions" in changed.change:
+        removed = changed.change["deletions"]["mechanism"]
+        credentials = current_state().scram_credentials
+        others = (mechanism for mechanism in ScramMechanism if mechanism.name != removed)
+        return {"is_last_password": all((changed.name, kind) not in credentials for kind in others)}
+    if changed.name in is_new_by_user:
+        return {"is_new_user": is_new_by_user[changed.name]}
+    return {}
 
 
 def _request_parts(spec: ChangeSpec, request: Any) -> Iterator[tuple[str, Any]]:

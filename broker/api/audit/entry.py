@@ -16,6 +16,7 @@ is no value:
     result          str   allowed, denied, failed, or unknown: the change may still take effect
     error?          str   Kafka's error code, or SUBJECT_AUTHORIZATION_FAILED
     reason?         str   why the client could not authenticate
+    attempted_user? str   the name with which the client failed to authenticate
     mechanism?      str   how the client authenticated, in the line of a login
     count?          int   how many equal events this line stands for, if there was more than one
     change?         obj   what was changed, unless the request was denied or failed
@@ -78,6 +79,7 @@ class AuditEntry:
     reason: str | None = None
     change: Any = field(default=None, compare=False)
     mechanism: str | None = None
+    attempted_user: str | None = None
     series: Hashable | None = field(default=None, compare=False)
     """If this is not None, the entry is an event that clients repeat all the time, such as a login.
 
@@ -101,6 +103,7 @@ class AuditEntry:
             "result": _result_name(self.error),
             "error": self._error_name() if self.error else None,
             "reason": self.reason,
+            "attempted_user": self.attempted_user,
             "mechanism": self.mechanism,
             "count": count if count > 1 else None,
             "change": self.change or None,

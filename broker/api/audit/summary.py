@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import json
 import math
+import re
 from collections.abc import Container, Mapping
 from enum import IntEnum
 from typing import Any, Final
@@ -68,6 +69,8 @@ _NON_SECRET_CALL_ARGUMENTS: Final = frozenset(
 """The keys of JSON arguments whose values are never secret."""
 _CALL_CHARACTERS_MAX: Final = 32_767
 _SUBJECT_BYTES_MAX: Final = 1 << 19
+_PLAIN_NAME_PATTERN: Final = re.compile(r"[A-Za-z][a-z._@-]{0,39}(-[0-9]{1,3})?")
+"""Matches names such as ``bob@example.org`` and ``billing-2``, but no generated secret."""
 
 
 def summary(message: Any, without: Container[str] = ()) -> dict[str, Any]:
@@ -106,6 +109,16 @@ def call_resource_name(arguments: bytes, field: str) -> str | None:
     except ValueError, RecursionError, AttributeError:
         return None
     return value if isinstance(value, str) else None
+
+
+def attempted_user_text(name: str, *, is_user: bool) -> str:
+    """Return the name of a failed login, or a placeholder if the name may be a secret.
+
+    People and programs mix up the name and the password. Unless a user has this name (`is_user`),
+    it is therefore shown only if it looks like a plain name.
+    """
+    is_shown = is_user or _PLAIN_NAME_PATTERN.fullmatch(name)
+    return truncate_text(name) if is_shown else _HIDDEN_PLACEHOLDER
 
 
 def _without_secrets(text: str) -> str:

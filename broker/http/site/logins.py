@@ -36,7 +36,7 @@ from broker.http.gateway.gateway import Gateway
 from broker.http.site.problems import Problem
 from broker.ports.fair_share import ItemsByOwner
 from ottla.core.clock import client_timestamp_ms, node_timestamp_ms
-from ottla.core.security.scram import ScramCredential
+from ottla.core.security.scram import ScramCredential, ScramMechanism
 from ottla.protocol.api import ApiKey
 
 CACHED_LOGINS_MAX: Final = 1_000
@@ -246,7 +246,13 @@ class Authenticator:
             session = Session("http", self._listener.name, host)
             reason = f"authentication over HTTP failed: {error.cause}"
             server = self._gateway.server
-            server.dispatcher.note_refused_login(session, ApiKey.SASL_AUTHENTICATE, reason)
+            if (audit := self._gateway.broker.audit) is not None:
+                is_user = any(
+                    self._credentials.user_credential(user or "", kind) for kind in ScramMechanism
+                )
+                audit.note_refused_login(
+                    session, ApiKey.SASL_AUTHENTICATE, reason, user, is_user=is_user
+                )
             server.client_log.warning(host, f"client at {host}", reason)
             await self._apply_login_delay(host, user, is_right=False)
             raise self.refusal(str(error)) from None

@@ -252,6 +252,7 @@ class FakeState:
         self.default_min_insync_replicas = 1
         self.default_unclean_election = False
         self.quotas: dict[Any, Any] = {}
+        self.scram_credentials: dict[Any, Any] = {}
         self.features: dict[str, int] = {}
         self.mirror_links: dict[str, Any] = {}
         self.mirrored_topics: dict[Uuid, Any] = {}

@@ -109,6 +109,7 @@ class Authentication:
         "_login_expires_ms",
         "_mechanism",
         "_session",
+        "failed_user",
         "fault",
         "has_bare_tokens",
         "listener",
@@ -124,6 +125,8 @@ class Authentication:
         """The proof of the last successful authentication."""
         self.fault = ""
         """Why the authentication failed, for the log."""
+        self.failed_user: str | None = None
+        """The name that the client claimed in the failed authentication, if any."""
         self.has_bare_tokens = False
         """Whether the client sends its tokens without the header of a request, as after version 0
         of SaslHandshake."""
@@ -254,5 +257,6 @@ class Authentication:
     def _fail(self, fault: str) -> None:
         self.state = State.FAILED
         self.fault = fault
+        self.failed_user = self.claimed_user
         self._exchange = None
         self.listener.outcomes[self._mechanism, False] += 1
