@@ -50,11 +50,13 @@ from broker.replication.state.partition_machine import PartitionMachine, Role
 from broker.replication.state.progress import BrokerView, PartitionView
 from broker.replication.throttle import NOT_THROTTLED
 from broker.replication.traffic import TopicTraffic
+from broker.replication.write_rate import WriteRate
 from ottla.core import checked
 from ottla.core.clock import client_timestamp_ms
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.health.definitions import effective_min_isr
 from ottla.core.identifiers import Uuid
+from ottla.record.batch import ATTRIBUTES_POSITION, CONTROL_BIT
 from ottla.record.control import end_transaction_batch
 from storage.lookups import DataNotAvailableYet
 from storage.manifest.trust import LogTrust
@@ -172,6 +174,7 @@ class Partition:
         "topic_id",
         "traffic",
         "write_gap",
+        "write_rate",
     )
 
     def __init__(
@@ -194,6 +197,8 @@ class Partition:
         self.log = log
         self.traffic = TopicTraffic() if traffic is None else traffic
         """Counters shared by all partitions of the topic."""
+        self.write_rate = WriteRate(host.clock.now_ms())
+        """The writes that this replica has accepted since it last became the leader."""
         self.machine = machine
         self.metadata: PartitionMetadata | None = None
         self.refilled_epoch: int | None = None
@@ -389,6 +394,9 @@ class Partition:
             self._check_duplicate_not_damaged(batch, result.base_offset)
         else:
             self.traffic.bytes_in += len(batch)
+            is_marker = internal and batch[ATTRIBUTES_POSITION + 1] & CONTROL_BIT
+            record_count = 0 if is_marker else result.last_offset + 1 - result.base_offset
+            self.write_rate.add(record_count, len(result.batch), self.host.clock.now_ms())
             self._offer_batch_to_readers(log, result, acks)
         return LeaderAppendResult(
             result.base_offset,
@@ -804,6 +812,7 @@ class Partition:
         self.consumer_view.wake_fetchers()
 
     def _become_leader(self, effect: BecameLeader) -> None:
+        self.write_rate = WriteRate(self.host.clock.now_ms())
         self.feed.cancel_all(ErrorCode.FENCED_LEADER_EPOCH)
         # A log that may lack records is elected only if no other replica can lead, so it is trusted
         # from here on. `has_unchecked_tail` stays set, since this leader may still have to resign

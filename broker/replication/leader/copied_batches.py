@@ -49,6 +49,8 @@ def append_mirrored(partition: Partition, batches: bytearray, record_count: int)
         raise
     partition.traffic.bytes_in += len(view)
     partition.traffic.records_in += record_count
+    if record_count:  # batches without records only fill a gap of offsets
+        partition.write_rate.add(record_count, len(view), partition.host.clock.now_ms())
     partition.feed.on_appended(base_offset, log.log_end_offset, view)
     partition.feed.recent.clear()  # a copied marker may abort records that predate mirroring
     if not log.directory.writer.is_running:

@@ -1,4 +1,4 @@
-"""Reports the gaps of the logs on this broker (`ottla.core.health.gaps`)."""
+"""Reports on the logs of this broker: their gaps (`ottla.core.health.gaps`), sizes and rates."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from broker.api.handlers.calls.serving import CallContext, CallHandler
 from broker.api.security.access import Operation, RequiredAccess, ResourceType
 from broker.api.security.permissions import PermissionChecker
 from ottla.protocol.calls import table
+from ottla.protocol.calls.activity import ActivityQuestion, LeaderActivity
 from ottla.protocol.calls.lookups import GapQuestion, PartitionGaps
 from storage.process.slicing import Work, paced
 
@@ -39,4 +40,33 @@ def _gaps_of_replicas(context: CallContext, question: GapQuestion) -> tuple[Part
     return tuple(found)
 
 
-HANDLERS = (CallHandler(table.LOGS_GAPS, report_gaps),)
+async def report_activity(context: CallContext, question: ActivityQuestion) -> LeaderActivity:
+    return await Work(partial(_activity_of_leaders, context, question))
+
+
+def _activity_of_leaders(context: CallContext, question: ActivityQuestion) -> LeaderActivity:
+    """Return the figures of the partitions that this broker leads and the user may describe."""
+    services = context.services
+    may_describe = PermissionChecker(services.authorizer, context.session, _DESCRIBE_TOPIC_ACCESS)
+    wanted = None if question.topics is None else set(question.topics)
+    topics, indexes, sizes, record_rates, byte_rates = [], [], [], [], []
+    for replica in paced(services.replicas.partitions):
+        is_wanted = wanted is None or replica.topic in wanted
+        if not (is_wanted and replica.is_leader and may_describe.covers(replica.topic)):
+            continue
+        if (log := replica.log) is not None:
+            record_rate, byte_rate = replica.write_rate.per_second(services.clock.now_ms())
+            topics.append(replica.topic)
+            indexes.append(replica.index)
+            sizes.append(log.size_bytes)
+            record_rates.append(round(record_rate, 2))
+            byte_rates.append(round(byte_rate, 2))
+    return LeaderActivity(
+        tuple(topics), tuple(indexes), tuple(sizes), tuple(record_rates), tuple(byte_rates)
+    )
+
+
+HANDLERS = (
+    CallHandler(table.LOGS_ACTIVITY, report_activity),
+    CallHandler(table.LOGS_GAPS, report_gaps),
+)

@@ -18,6 +18,7 @@ from ottla.core.health.standing import IsolationStatus
 from ottla.core.reassignment.planner import Change
 from ottla.core.security.acls import Operation
 from ottla.protocol.calls import backup, lookups, mirror, mirror_switch, moves, scrub, user
+from ottla.protocol.calls.activity import ActivityQuestion, LeaderActivity
 from ottla.protocol.calls.call import Call, NoArguments, Source
 from ottla.protocol.calls.clock import ClockStatus
 from ottla.protocol.calls.healing import HealingStatus
@@ -301,6 +302,15 @@ HIDDEN_CHECK: Final = Call(
     other_rights="DESCRIBE on the cluster, the group or `__transaction_state`, by the list",
     reads_from=Source.BROKER,
     arguments_bytes_max=1 << 18,
+)
+LOGS_ACTIVITY: Final = Call(
+    "/logs/activity",
+    ActivityQuestion,
+    LeaderActivity,
+    None,
+    changes=False,
+    other_rights="DESCRIBE on a topic, to see that topic",
+    reads_from=Source.BROKER,
 )
 LOGS_GAPS: Final = Call(
     "/logs/gaps",
