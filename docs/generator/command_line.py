@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import inspect
-from collections.abc import Iterator
+from collections import Counter, defaultdict
+from collections.abc import Iterator, Mapping
 from typing import Any
 
 import typer
@@ -15,6 +16,18 @@ from ottla.cli.terminal.help import help_text, metavar_of
 
 COMMON_OPTIONS = {"--help", "--bootstrap", "--cluster", "--json"}
 """Options that the introduction explains once."""
+
+SHARED = (
+    *("BROKER", "GROUP", "NAME", "TOPIC", "USER"),
+    *("--data", "--dry-run", "--execute", "--names", "--registry", "--throttle", "--yes"),
+)
+"""Parameters whose most frequent meaning is in the table of shared parameters."""
+SHARED_LINK = "[Shared parameters](#shared-parameters)"
+LINKED_WORDS_MIN = 12
+"""A shorter explanation is repeated, because a link to another command would save nothing."""
+
+type Row = tuple[str, str]
+"""The spelling and the meaning of an argument or option."""
 
 INTRODUCTION = """# Command line
 
@@ -48,29 +61,46 @@ this machine. `ottla-server` runs one node ([operating](../operate/operating.md)
 
 def command_line() -> str:
     root: Any = typer.main.get_command(build_app())
-    context = typer.Context(root, info_name="ottla")
-    commands = list(_commands(root, context))
-    overview = table(
-        ("command", "does"),
-        (
-            (f"[`{name}`](#{name.replace(' ', '-')})", _split_help(command)[0])
-            for name, command in commands
-        ),
-    )
+    commands = dict(_commands(root, typer.Context(root, info_name="ottla")))
     connection = [
         _parameter_row(root, parameter)
         for parameter in root.params
         if _help_panel(parameter) == CONNECTION
     ]
+    shared = _shared_rows(commands)
+    explained_in = dict.fromkeys(shared, SHARED_LINK)
     return "\n".join(
         [
             NOTICE + INTRODUCTION,
-            overview,
+            _index(commands),
             "## Connection options\n",
             table(("option", "meaning"), connection),
-            *(_command_section(*entry) for entry in commands),
+            "## Shared parameters\n",
+            table(("parameter", "meaning"), shared),
+            *(_command_section(name, command, explained_in) for name, command in commands.items()),
         ]
     )
+
+
+def _index(commands: Mapping[str, Any]) -> str:
+    links = defaultdict(list)
+    for name in commands:
+        group, _, last_word = name.rpartition(" ")
+        links[group].append(_link(last_word, name))
+    rows = ((f"`{group}`", ", ".join(names)) for group, names in links.items())
+    return table(("group", "commands"), rows)
+
+
+def _link(text: str, command_name: str) -> str:
+    return f"[`{text}`](#{command_name.replace(' ', '-')})"
+
+
+def _shared_rows(commands: Mapping[str, Any]) -> list[Row]:
+    counts = Counter(row for command in commands.values() for row in _rows(command))
+    return [
+        next(row for row, _ in counts.most_common() if _first_name(row) == f"`{option}`")
+        for option in SHARED
+    ]
 
 
 def _commands(group: Any, context: Any) -> Iterator[tuple[str, Any]]:
@@ -91,28 +121,66 @@ def _split_help(command: Any) -> tuple[str, str, str]:
     return " ".join(first.split()), rest.strip(), "\n".join(line for line in lines if line)
 
 
-def _command_section(name: str, command: Any) -> str:
+def _command_section(name: str, command: Any, explained_in: dict[Row, str]) -> str:
+    """Return a command's section, which links to the parameters that the page has explained.
+
+    `explained_in` has the link for each such parameter. The command's new ones are added to it.
+    """
     first, rest, examples = _split_help(command)
     parts = [f"## {name}\n", f"{first}\n"]
     if rest:
         parts.append(f"{rest}\n")
-    if examples:
+    if examples not in ("", name):
         parts.append(f"```\n{examples}\n```\n")
-    rows = [
+    rows = _rows(command)
+    repeated = _repeated_rows(rows, explained_in)
+    own = [row for row in rows if row not in repeated.get(explained_in.get(row, ""), ())]
+    for row in own:
+        explained_in.setdefault(row, f"As in {_link(name.removeprefix('ottla '), name)}")
+    if own:
+        parts.append(table(("parameter", "meaning"), own))
+    if repeated:
+        names = {link: ", ".join(map(_first_name, options)) for link, options in repeated.items()}
+        parts.append("".join(f"{link}: {text}.\n" for link, text in names.items()))
+    return "\n".join(parts)
+
+
+def _repeated_rows(rows: list[Row], explained_in: Mapping[Row, str]) -> dict[str, list[Row]]:
+    """Return the rows that a link replaces, by that link.
+
+    The order of a command's arguments must stay visible, so one link replaces all or none of them.
+    """
+    arguments = [row for row in rows if not row[0].startswith("`-")]
+    are_apart = len({explained_in.get(row) for row in arguments}) > 1
+    repeated = defaultdict(list)
+    for row in rows:
+        if row in explained_in and not (are_apart and row in arguments):
+            repeated[explained_in[row]].append(row)
+    return {
+        link: options
+        for link, options in repeated.items()
+        if link == SHARED_LINK
+        or sum(len(" ".join(row).split()) for row in options) >= LINKED_WORDS_MIN
+    }
+
+
+def _first_name(row: Row) -> str:
+    return row[0].split()[0].removesuffix(",")
+
+
+def _rows(command: Any) -> list[Row]:
+    return [
         _parameter_row(command, parameter)
         for parameter in command.params
         if not COMMON_OPTIONS & set(parameter.opts) and _help_panel(parameter) != CONNECTION
     ]
-    if rows:
-        parts.append(table(("argument or option", "meaning"), rows))
-    return "\n".join(parts)
 
 
 def _help_panel(parameter: Any) -> str | None:
     return getattr(parameter, "rich_help_panel", None)
 
 
-def _parameter_row(command: Any, parameter: Any) -> tuple[str, str]:
+def _parameter_row(command: Any, parameter: Any) -> Row:
     value = metavar_of(command, parameter)
     if parameter.param_type_name == "argument":
         return f"`{value}`", help_text(parameter)

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Iterable
 
 from broker.api.handlers import load_all_handlers
-from broker.api.handlers.spec import HandlerSpec
 from broker.api.security.access import RequiredAccess
 from broker.api.security.permissions import AUTHORIZATION_ERROR_CODES
 from docs.generator.tables import NOTICE, table
@@ -46,59 +46,64 @@ something is hidden, never its name.
 
 ## Ottla's own calls
 
-These commands send *calls* in the request [OttlaCall](differences.md#ottlas-own-request). A preview
-is a call with `validate_only`, as `--dry-run` sends it. The [audit log](../operate/audit-log.md)
+These commands send [calls](differences.md#ottlas-own-request). A preview is a call with
+`validate_only`, as `--dry-run` sends it. The [audit log](../operate/audit-log.md)
 records each change and each refusal.
 
 """
-CALLS_HEAD = ("call", "change", "on the cluster", "for a preview", "other rights")
+CALLS_HEAD = ("calls", "change", "on the cluster", "for a preview", "other rights")
 REQUESTS_INTRODUCTION = """
 ## Kafka's requests
 
-- A request needs all rights in the rows of its API. A note can limit a row to some requests.
-- A client with the right in the column "or" does not need the one before it.
+- A request needs the rights of all rows that name its API. A note can limit a row to some requests.
+- Without a right, the response has the error of the resource, unless a note says otherwise:
+  {errors}.
 - READ, WRITE, DELETE and ALTER include DESCRIBE. ALTER_CONFIGS includes DESCRIBE_CONFIGS.
 - If a client lacks a right for some of the topics, groups or transactional ids in a request, only
   these have the error. The broker serves the others.
 
 """
-REQUESTS_HEAD = ("API", "operation", "resource", "or", "without the right", "note")
+REQUESTS_HEAD = ("right", "APIs", "note")
 
 
 def rights() -> str:
-    specs = sorted(load_all_handlers(), key=lambda spec: spec.api_key)
-    requests = table(REQUESTS_HEAD, (row for spec in specs for row in _api_rows(spec)))
-    return (
-        NOTICE + INTRODUCTION + table(CALLS_HEAD, _call_rows()) + REQUESTS_INTRODUCTION + requests
+    errors = ", ".join(sorted({f"`{code.name}`" for code in AUTHORIZATION_ERROR_CODES.values()}))
+    return "".join(
+        (
+            NOTICE + INTRODUCTION,
+            table(CALLS_HEAD, _call_rows()),
+            REQUESTS_INTRODUCTION.format(errors=errors),
+            table(REQUESTS_HEAD, _request_rows()),
+        )
     )
 
 
 def _call_rows() -> Iterable[tuple[str, ...]]:
+    """Return one row for all calls that need the same rights."""
+    names = defaultdict(list)
     for name, call in sorted(CALLS.items()):
         rights = [right.name if right else "" for right in (call.right, call.preview_right)]
-        yield f"`{name}`", "yes" if call.changes else "no", *rights, call.other_rights
+        names["yes" if call.changes else "no", *rights, call.other_rights].append(f"`{name}`")
+    return ((", ".join(calls), *cells) for cells, calls in names.items())
 
 
-def _api_rows(spec: HandlerSpec) -> Iterable[tuple[str, ...]]:
-    name = api_spec(spec.api_key).request_type.__name__.removesuffix("Request")
-    api = f"{name} ({int(spec.api_key)})"
-    if not spec.access:
-        return [(api, "none", "", "", "", "")]
-    return [(api, *_access_cells(access)) for access in spec.access]
+def _request_rows() -> Iterable[tuple[str, ...]]:
+    """Return one row for all APIs that need a right in the same way, sorted by the resource."""
+    apis = defaultdict(list)
+    for spec in sorted(load_all_handlers(), key=lambda spec: spec.api_key):
+        name = api_spec(spec.api_key).request_type.__name__.removesuffix("Request")
+        for cells in [_access_cells(access) for access in spec.access] or [("", "none", "")]:
+            apis[cells].append(f"{name} ({int(spec.api_key)})")
+    return ((right, ", ".join(names), note) for (_, right, note), names in sorted(apis.items()))
 
 
-def _access_cells(access: RequiredAccess) -> tuple[str, ...]:
-    alternatives = []
+def _access_cells(access: RequiredAccess) -> tuple[str, str, str]:
+    """Return the resource, the right with its alternatives, and the note."""
+    resource = access.resource.name.lower().replace("_", " ")
+    right = f"{access.operation.name} on the {resource}"
     if access.or_cluster_operation is not None:
-        alternatives.append(f"{access.or_cluster_operation.name} on the cluster")
+        right += f", or {access.or_cluster_operation.name} on the cluster"
     if access.or_any_topic_operation is not None:
-        alternatives.append(f"{access.or_any_topic_operation.name} on any topic")
-    return (
-        access.operation.name,
-        access.resource.name.lower().replace("_", " "),
-        ", ".join(alternatives),
-        "omitted from the response"
-        if access.omits_unauthorized
-        else f"`{AUTHORIZATION_ERROR_CODES[access.resource].name}`",
-        access.note,
-    )
+        right += f", or {access.or_any_topic_operation.name} on any topic"
+    omission = "Omitted instead of an error." if access.omits_unauthorized else ""
+    return resource, right, f"{access.note} {omission}"

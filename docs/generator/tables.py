@@ -15,3 +15,9 @@ def cell(text: str) -> str:
 def table(head: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
     lines = [head, ["---"] * len(head), *rows]
     return "".join("| " + " | ".join(map(cell, line)) + " |\n" for line in lines)
+
+
+def table_without_empty_columns(head: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
+    columns = [column for column in zip(head, *rows, strict=True) if any(column[1:])]
+    kept_head, *kept_rows = zip(*columns, strict=True)
+    return table(kept_head, kept_rows)
