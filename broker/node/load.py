@@ -17,11 +17,12 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from broker.api.network.client_times import NAME_CHARACTERS_MAX, LoopTimeByClient
+from broker.api.network.usage_tracker import NAME_CHARACTERS_MAX, UsageTracker
 from ottla.core.health.load import WINDOW_SECONDS, BrokerLoad, ClientLoad
 from ottla.core.system.operating_system import PROCESS_FOLDER
 from storage.process.measures import LoopLagMonitor
 from storage.process.memory_use import Cgroup, cgroups_of
+from storage.process.slicing import Work
 
 MEASUREMENT_PERIOD_SECONDS: Final = 10
 REPORTED_CLIENTS_MAX: Final = 10
@@ -85,11 +86,12 @@ class CpuReader:
 class BrokerLoadMonitor:
     """Measures the broker's load in periods of `MEASUREMENT_PERIOD_SECONDS`.
 
-    A report covers the periods of the last minute and the current period.
+    A report covers the periods of the last minute and the current period. The shares of clients
+    omit the current period, because collecting it would visit every connection.
     """
 
-    def __init__(self, read: Callable[[], CpuSample], times: LoopTimeByClient) -> None:
-        self._read, self._times = read, times
+    def __init__(self, read: Callable[[], CpuSample], tracker: UsageTracker) -> None:
+        self._read, self._tracker = read, tracker
         periods = WINDOW_SECONDS // MEASUREMENT_PERIOD_SECONDS
         self._readings = deque([read()], periods + 1)
         self._clients: deque[dict[tuple[str, str], int]] = deque(maxlen=periods)
@@ -97,13 +99,16 @@ class BrokerLoadMonitor:
     async def run(self) -> None:
         while True:
             await asyncio.sleep(MEASUREMENT_PERIOD_SECONDS)
-            self.end_period()
+            await Work(self.end_period)
 
     def end_period(self) -> None:
         """Store the CPU counters and the busiest clients of the period that ends."""
+        used_ns = Counter[tuple[str, str]]()
+        for key, usage in self._tracker.end_period().items():
+            if key.user is not None and key.client_id is not None:  # not a summary row
+                used_ns[key.user[:NAME_CHARACTERS_MAX], key.client_id] += round(usage.loop_ns)
         self._readings.append(self._read())
-        self._clients.append(self._times.busiest(_CLIENTS_PER_PERIOD_MAX))
-        self._times.clear()
+        self._clients.append(dict(used_ns.most_common(_CLIENTS_PER_PERIOD_MAX)))
 
     def report(self) -> BrokerLoad:
         first, last = self._readings[0], self._read()
@@ -113,11 +118,11 @@ class BrokerLoadMonitor:
             return 0.0 if before is None or after is None else max(after - before, 0) / seconds
 
         used_ns = Counter[tuple[str, str]]()
-        for period in (*self._clients, self._times.busiest(_CLIENTS_PER_PERIOD_MAX)):
-            for (principal, client_id), ns in period.items():
-                used_ns[principal.removeprefix("User:")[:NAME_CHARACTERS_MAX], client_id] += ns
+        for period in self._clients:
+            used_ns.update(period)
+        periods_seconds = max(self._readings[-1].now - first.now, 1e-3)
         clients = (
-            ClientLoad(*client_key, ns / 1e9 / seconds)
+            ClientLoad(*client_key, ns / 1e9 / periods_seconds)
             for client_key, ns in used_ns.most_common(REPORTED_CLIENTS_MAX)
         )
         cores = last.quota_cores if first.quota_cores == last.quota_cores else None

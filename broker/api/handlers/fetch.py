@@ -221,10 +221,10 @@ class Fetch:
     """
 
     __slots__ = (
+        "_client_session",
         "_finish",
         "_gaps",
         "_key",
-        "_listener_name",
         "_reader",
         "_services",
         "_version",
@@ -248,7 +248,7 @@ class Fetch:
         self._key = self._reader.key
         self._services = services
         self._version = context.api_version
-        self._listener_name = context.session.listener_name
+        self._client_session = context.session
         self.fetched = fetched
         self.is_cut_short = False
         extra_ms = KAFKA_GO_EXTRA_WAIT_MS if self._version in KAFKA_GO_FETCH_VERSIONS else 0
@@ -642,6 +642,7 @@ class Fetch:
             data.error_code = int(read.error.code)
             subject = (read.requested.topic, read.requested.index)
             self._services.errors.note(ApiKey.FETCH, read.error.code, subject)
+            self._client_session.errors += 1
             # Versions below 16 cannot carry the new leader's address. If kafka-python receives a
             # leader without its address, it stops fetching from that leader.
             if read.error.code in _LEADER_CHANGED_ERROR_CODES and self._version >= 16:
@@ -655,7 +656,10 @@ class Fetch:
         (KIP-951).
         """
         hint = leader_hint(
-            self._services.metadata.state, self._listener_name, requested.topic, requested.index
+            self._services.metadata.state,
+            self._client_session.listener_name,
+            requested.topic,
+            requested.index,
         )
         is_refusal = data.error_code == ErrorCode.NOT_LEADER_OR_FOLLOWER
         if hint is None or (is_refusal and hint.leader_id == self._services.node_id):

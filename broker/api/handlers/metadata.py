@@ -486,6 +486,7 @@ def _response(
             known_name = existing_topic.name if existing_topic is not None else name_or_id
             if isinstance(known_name, str) and not may_describe(known_name):
                 services.errors.note(ApiKey.METADATA, ErrorCode.TOPIC_AUTHORIZATION_FAILED)
+                context.session.errors += 1
                 topics.append(_unauthorized_topic_entry(name_or_id))
             elif existing_topic is not None:
                 topics.append(_topic_entry(existing_topic, live, dead, context.api_version))

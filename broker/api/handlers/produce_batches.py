@@ -366,6 +366,7 @@ class PendingProduce:
         """Store the error as the batch's result, and count it in the metrics."""
         self.has_errors = True
         self._services.errors.note(ApiKey.PRODUCE, error.code, (batch.topic, batch.index))
+        self._session.errors += 1
         batch.error = error_result(batch.index, error.code, error.message, self._version)
         if self._version >= 8 and isinstance(error, RecordsRefused):
             errors = [

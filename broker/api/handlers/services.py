@@ -21,6 +21,7 @@ from broker.api.security.cut_off_effects import BlockedUserDisconnects
 from broker.api.security.guesses import PasswordGuessLimiter
 from broker.control.topic_creation import AutoTopicCreator
 from broker.coordinators.transactions.transaction_coordinator import ProducerIdBlock
+from ottla.core.health.client_usage import RecentUsage
 from ottla.core.health.load import BrokerLoad
 from ottla.core.health.problems import Problem
 from storage.process.measures import ErrorCounts
@@ -143,6 +144,8 @@ class BrokerServices:
     """The revoked certificates of nodes. None if this node has no such list."""
     load: Callable[[], BrokerLoad] | None = None
     """Returns how close the broker is to its CPU limit."""
+    recent_usage: Callable[[], RecentUsage] | None = None
+    """Returns what each client has used lately. It pauses, so call it inside a `Work`."""
     left_out_series: Callable[[], Sequence[str]] | None = None
     """Returns the kinds of series of which the metrics leave out an active one."""
     lacks_metrics_token: bool = False

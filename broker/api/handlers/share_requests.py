@@ -119,6 +119,7 @@ def count_error_and_find_leader(
     For NOT_LEADER_OR_FOLLOWER, return the leader to report, if any.
     """
     services.errors.note(context.api_key, error.code, (key.topic_id, key.index))
+    context.session.errors += 1
     if error.code is not ErrorCode.NOT_LEADER_OR_FOLLOWER:
         return None
     state = services.metadata.state

@@ -81,6 +81,7 @@ class AccessControl:
         refusals = []
         for part, code in refused:
             self._errors.note(spec.api_key, code)
+            context.session.errors += 1
             exchange.is_error_counted = True
             if self._audit is not None:
                 self._audit.note_refused(self._services, context, spec, part, code)

@@ -47,7 +47,6 @@ from time import perf_counter_ns
 from typing import Final, Protocol, cast
 
 from broker.api.handlers.spec import CloseConnection
-from broker.api.network.client_times import client_times
 from broker.api.network.connection_account import ConnectionMemoryReservation
 from broker.api.network.exchange import Exchange
 from broker.api.network.framing import (
@@ -61,6 +60,7 @@ from broker.api.network.mute import ThrottlePause
 from broker.api.network.response_queue import ResponseQueue
 from broker.api.network.send_buffer import SendBuffer
 from broker.api.network.socket_buffers import discard_unsent_at_close, queued_bytes
+from broker.api.network.usage_tracker import usage_tracker
 from broker.api.security.principal_rules import PrincipalRules
 from broker.api.security.sasl.authentication import SaslListener
 from broker.api.security.session import Session
@@ -122,6 +122,7 @@ class Connection(asyncio.BufferedProtocol):
         self._frames = FrameBuffer(host.pool, host.limits.request_bytes_max)
         self._session = Session(connection_id, listener_name)
         self._session.is_pooled = is_pooled
+        self._session.new_connections = 1
         self._session.warn = self._log
         self._session.end = self.end
         self._session.has_client_disconnected = self._has_client_disconnected
@@ -138,6 +139,7 @@ class Connection(asyncio.BufferedProtocol):
             )
         resume = self._resume
         self._mute = ThrottlePause(self._loop, resume)
+        self._session.take_throttled_ms = self._mute.take_paused_ms
         self._account = ConnectionMemoryReservation(
             host, self._session, self._frames, self._login, resume
         )
@@ -257,8 +259,7 @@ class Connection(asyncio.BufferedProtocol):
         self._account.discard_frames()
         self._responses.discard()
         self._session.close()
-        # Add the session's use of the event loop to the statistics of busy clients.
-        client_times.collect(self._session)
+        usage_tracker.collect(self._session)
         self._mute.cancel()
         if self._login is not None:
             self._login.cancel_deadline()

@@ -41,7 +41,6 @@ from broker.api.handlers.spec import (
 from broker.api.lasting_refusals import coordinator_key
 from broker.api.network import gate
 from broker.api.network.access_control import AccessControl
-from broker.api.network.client_times import client_times
 from broker.api.network.direct_fetch import DirectFetch, DirectRequestContext
 from broker.api.network.direct_produce import DirectProduce
 from broker.api.network.exchange import Exchange
@@ -49,12 +48,14 @@ from broker.api.network.framing import SIZE_PREFIX_BYTES
 from broker.api.network.refusals import error_response
 from broker.api.network.router import CLIENT_ID_POSITION, Router
 from broker.api.network.transfer import ResponsePart, read_if_in_page_cache
+from broker.api.network.usage_tracker import usage_tracker
 from broker.api.quotas.client_quotas import ClientQuotas
 from broker.api.quotas.table import QuotaKind
 from broker.api.security.session import Session
 from broker.control.commands import run_with_disconnect_check
 from ottla.core import checked
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
+from ottla.core.health.client_usage import Usage
 from ottla.protocol.api import ApiKey
 from ottla.protocol.message import Message
 from ottla.protocol.messages.fetch_response import FetchResponse
@@ -157,6 +158,8 @@ class Dispatcher:
         elif checked.is_on:
             # The checked mode verifies caches: compare the cached route with a new one.
             self.router.compare(route)
+        session.requests += 1
+        session.bytes_in += SIZE_PREFIX_BYTES + end - start
         body = frame[start + route.header_bytes : end]
         if direct and route.direct is not None:
             exchange: DirectProduce | DirectFetch = route.direct(route, correlation_id)
@@ -311,6 +314,7 @@ class Dispatcher:
                 extra=exchange.log_fields(),
             )
         self.errors.note(spec.api_key, code, coordinator_key(spec.api_key, exchange.request))
+        exchange.route.session.errors += 1
         exchange.is_error_counted = True
         return error_response(spec, exchange.request, exchange.route.version, code, message)
 
@@ -326,11 +330,17 @@ class Dispatcher:
         durations.buckets[took_ns.bit_length()] += 1
         durations.total_ns += took_ns
         if exchange.reply.__class__ is not bytes:
-            return self._encode_or_fail(exchange, out)
+            start = len(out)
+            parts = self._encode_or_fail(exchange, out)
+            # The frame's size includes the slices of files.
+            (size,) = _FRAME_SIZE_STRUCT.unpack_from(out, start)
+            exchange.route.session.bytes_out += SIZE_PREFIX_BYTES + size
+            return parts
         header = exchange.route.response_header
         body = exchange.body_with_throttle_time() if exchange.throttle_ms else exchange.reply
         size = header.size - _FRAME_SIZE_STRUCT.size + len(body)
         out += header.pack(size, exchange.correlation_id) + body
+        exchange.route.session.bytes_out += SIZE_PREFIX_BYTES + size
         return None
 
     def _encode_or_fail(self, exchange: Exchange, out: bytearray) -> list[ResponsePart] | None:
@@ -344,6 +354,7 @@ class Dispatcher:
                 if code and not exchange.is_error_counted:
                     key = coordinator_key(entry.spec.api_key, exchange.request)
                     self.errors.note(entry.spec.api_key, code, key)
+                    exchange.route.session.errors += 1
             return parts
         except Exception as error:
             del out[size_before:]
@@ -464,8 +475,9 @@ class _CooperativeRequest:
         """
         counted_seconds = work.used_seconds  # the connection has counted the first slice
         holder = self._charge_and_wrap_reply(work, await work)
-        client_times.add(self._exchange.route.session, work.used_seconds - counted_seconds)
         session = self._exchange.route.session
+        # The connection may have closed meanwhile, and then nothing would collect its counters.
+        usage_tracker.add(session, Usage(loop_ns=(work.used_seconds - counted_seconds) * 1e9))
         if session.busy is not busy:
             handler_busy, session.busy = session.busy, busy
         if handler_busy is None:
@@ -557,6 +569,7 @@ class _CooperativeRequest:
         encoded.throttle_time_ms = getattr(response, "throttle_time_ms", 0)
         if (code := getattr(response, "error_code", 0)) and not exchange.is_error_counted:
             self._dispatcher.errors.note(exchange.route.api_entry.spec.api_key, code)
+            exchange.route.session.errors += 1
         return encoded
 
 

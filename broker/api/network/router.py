@@ -31,11 +31,11 @@ from broker.api.handlers.spec import (
     Response,
 )
 from broker.api.network import direct_produce
-from broker.api.network.client_times import client_times
 from broker.api.network.direct_fetch import DirectFetch
 from broker.api.network.direct_produce import DirectProduce
 from broker.api.network.exchange import ApiEntry, Route
 from broker.api.network.needs import REQUIRED_CONFIRMATION_BY_API, AnyRequest, RequiredConfirmation
+from broker.api.network.usage_tracker import usage_tracker
 from broker.api.quotas.client_quotas import ClientQuotas
 from broker.api.quotas.table import QuotaKind
 from broker.api.security.forwarded import FORWARDED_APIS
@@ -261,7 +261,9 @@ def _read_client_id(session: Session, request: memoryview) -> int:
     except UnicodeDecodeError as error:
         raise DecodeError("the client id is not UTF-8") from error
     if client_id != session.client_id:
-        client_times.collect(session)
+        # The work before the first request belongs to the client that this request names.
+        if session.requests or session.client_id is not None:
+            usage_tracker.collect(session)
         session.client_id = client_id
         session.routes.clear()
     return end

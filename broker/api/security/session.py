@@ -93,10 +93,13 @@ class Session:
         "_waits",
         "busy",
         "by_token",
+        "bytes_in",
+        "bytes_out",
         "client_id",
         "client_software",
         "connection_id",
         "end",
+        "errors",
         "expire_fetch",
         "expires_ms",
         "groups",
@@ -107,13 +110,16 @@ class Session:
         "mechanism",
         "metadata_repeats",
         "metadata_requested_ms",
+        "new_connections",
         "number",
         "on_close",
         "port",
         "principal",
+        "requests",
         "rights",
         "routes",
         "sasl",
+        "take_throttled_ms",
         "used_ns",
         "uses_tls",
         "warn",
@@ -179,8 +185,16 @@ class Session:
         """The dispatcher's cached `Route` objects (decoded request headers with their handlers), by
         API and version. They are valid for the current principal and client id.
         """
+        # These counters hold what `UsageTracker` has not collected yet.
+        self.new_connections = 0
+        self.requests = 0
+        self.errors = 0
+        self.bytes_in = 0
+        self.bytes_out = 0
         self.used_ns = 0
-        """The event loop's time for this client that `LoopTimeByClient` has not collected yet."""
+        """The event loop's time for this client."""
+        self.take_throttled_ms: Callable[[], float] = float
+        """Returns how long quotas have paused the connection since the last call."""
         self.rights: CachedAccessDecisions | None = None
         """The authorizer's cached decisions for this client. Only the authorizer uses them."""
         self._quota_client: QuotaClient | None = None

@@ -11,6 +11,7 @@ import asyncio
 import os
 from collections.abc import Coroutine
 from functools import lru_cache
+from time import perf_counter_ns
 from typing import Any, Final
 
 from broker.api.handlers.spec import CloseConnection
@@ -19,11 +20,13 @@ from broker.api.network.framing import SIZE_PREFIX_BYTES
 from broker.api.network.listener import Server
 from broker.api.network.pending import CapturedException
 from broker.api.network.transfer import ResponsePart
+from broker.api.network.usage_tracker import usage_tracker
 from broker.api.security.session import Session
 from broker.control.commands import run_with_disconnect_check
 from broker.control.metadata_cache import MetadataCache
 from broker.generated.gateway_pb2 import Forward
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
+from ottla.core.health.client_usage import Usage
 
 CACHED_SESSIONS_MAX: Final = 1_000
 """How many sessions are kept, so that the authorizer remembers its decisions about their users."""
@@ -59,7 +62,9 @@ class ForwardedRequestHandler:
         response_buffer = bytearray()
         try:
             # An exchange is one request together with its reply, which may still be pending.
+            begun_ns = perf_counter_ns()
             exchange = dispatcher.dispatch(session, frame, 0, len(frame))
+            session.used_ns += perf_counter_ns() - begun_ns
             if not exchange.has_response:
                 await self._complete(exchange)
             if exchange.reply is None:
@@ -72,8 +77,12 @@ class ForwardedRequestHandler:
             )
         except (CloseConnection, DecodeError, OSError) as error:
             raise ProtocolError(ErrorCode.NETWORK_EXCEPTION, str(error)) from error
+        finally:
+            usage_tracker.collect(session)  # the tracker visits only the sessions of connections
         self._check_user_not_revoked(forward.principal)  # the user may have been cut off meanwhile
         throttle_ms = max(exchange.throttle_ms, getattr(exchange.reply, "throttle_time_ms", 0))
+        if throttle_ms:
+            usage_tracker.add(session, Usage(throttled_ms=throttle_ms))
         return memoryview(response)[SIZE_PREFIX_BYTES:], throttle_ms
 
     def _check_user_not_revoked(self, principal: str) -> None:
@@ -122,6 +131,7 @@ def not_serving_error() -> ProtocolError:
 def _new_session(principal: str, host: str, listener_name: str, groups: frozenset[str]) -> Session:
     session = Session("http", listener_name, host)
     session.authenticate(principal, "HTTP", None, groups=groups)
+    session.client_software = "HTTP"
     return session
 
 

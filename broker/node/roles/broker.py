@@ -22,12 +22,12 @@ from broker.api.discovery.referral import CLOSE_DELAY_MS
 from broker.api.handlers import handlers, preload_handlers
 from broker.api.handlers.services import BrokerServices
 from broker.api.lasting_refusals import PersistentErrorTracker
-from broker.api.network.client_times import client_times
 from broker.api.network.cut_offs import disconnect_blocked_users
 from broker.api.network.descriptors import FileDescriptorBudget
 from broker.api.network.dispatch import Dispatcher
 from broker.api.network.listener import Listener, Server
 from broker.api.network.opening import open_listeners, warn_of_unresolved_hosts
+from broker.api.network.usage_tracker import usage_tracker
 from broker.api.security.sasl.credentials import CredentialLookup
 from broker.api.security.sasl.super_users import OwnSuperUsers
 from broker.confirmation.verdict import UNCONFIRMED_BROKER_MESSAGE
@@ -273,7 +273,7 @@ class BrokerRole:
         )
         broker.confirmation.on_refusals = lambda: _on_refused_requests_changed(server)
         broker.confirmation.on_isolation = lambda: _close_clients_on_isolation(server, broker)
-        client_times.open_sessions = server.sessions
+        usage_tracker.start(server.sessions)
         self._start_load_monitor(group, broker.services)
         self._parts.metrics.add_broker(broker, logs, server, compaction, self._parts.clock)
         self._parts.metrics.add_disks(
@@ -334,8 +334,9 @@ class BrokerRole:
 
     def _start_load_monitor(self, group: asyncio.TaskGroup, services: BrokerServices) -> None:
         """Start measuring the broker's CPU load, and publish it in the metrics."""
-        watch = BrokerLoadMonitor(CpuReader(self._parts.lag).read, client_times)
+        watch = BrokerLoadMonitor(CpuReader(self._parts.lag).read, usage_tracker)
         services.load = watch.report
+        services.recent_usage = usage_tracker.recent
         self._parts.metrics.add_load(watch.report, is_open=services.authorizer.allows_all)
         self._parts.start(group, watch.run())
 

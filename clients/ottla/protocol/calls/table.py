@@ -20,6 +20,7 @@ from ottla.core.security.acls import Operation
 from ottla.protocol.calls import backup, lookups, mirror, mirror_switch, moves, scrub, user
 from ottla.protocol.calls.activity import ActivityQuestion, LeaderActivity
 from ottla.protocol.calls.call import Call, NoArguments, Source
+from ottla.protocol.calls.clients import BrokerClients
 from ottla.protocol.calls.clock import ClockStatus
 from ottla.protocol.calls.healing import HealingStatus
 
@@ -64,6 +65,14 @@ ARCHIVE_RESTORE: Final = Call(
     other_rights="for one topic: CREATE on its new name, and READ on a different former name",
 )
 
+CLIENTS_BUSIEST: Final = Call(
+    "/clients/busiest",
+    NoArguments,
+    BrokerClients,
+    DESCRIBE,
+    changes=False,
+    reads_from=Source.BROKER,
+)
 CLOCK_CONFIRM: Final = Call(
     "/clock/confirm", NoArguments, ClockStatus, ALTER, changes=True, preview_right=DESCRIBE
 )

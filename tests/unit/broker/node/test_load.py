@@ -1,16 +1,17 @@
 """From the time of clients and the kernel's counters to the metrics and the doctor's hint."""
 
 from dataclasses import replace
-from types import SimpleNamespace
 
 import pytest
 from prometheus_client import generate_latest
 from prometheus_client.parser import text_string_to_metric_families
 
-from broker.api.network.client_times import CLIENTS_MAX, LoopTimeByClient
+from broker.api.network.usage_tracker import ROWS_MAX, UsageTracker
+from broker.api.security.session import Session
 from broker.http.metrics.families import FixedFamiliesCollector
 from broker.http.metrics.load import load_families
 from broker.node.load import REPORTED_CLIENTS_MAX, BrokerLoadMonitor, CpuReader, CpuSample
+from ottla.core.health.client_usage import Usage
 from ottla.core.health.load import BrokerLoad, ClientLoad
 from ottla.tools.local.doctor import ClusterFacts, diagnose
 from storage.process.measures import LoopLagMonitor
@@ -22,39 +23,32 @@ BUSY = BrokerLoad(60, running=0.9, waiting=0, quota_used=0, lag_ms=1, clients=CL
 
 
 def session(client_id, user="alice"):
-    return SimpleNamespace(principal=f"User:{user}", client_id=client_id)
+    created = Session("1", "PLAINTEXT")
+    created.principal, created.client_id = f"User:{user}", client_id
+    return created
 
 
-def watch_of(times, *readings):
-    return BrokerLoadMonitor(iter(readings).__next__, times)
+def watch_of(tracker, *readings):
+    return BrokerLoadMonitor(iter(readings).__next__, tracker)
 
 
-def test_the_time_of_open_and_closed_sessions_counts_once():
-    times, closed, still_open = LoopTimeByClient(), session("consumer"), session(None)
-    closed.used_ns, still_open.used_ns = 7, 3
-    times.open_sessions = lambda: [still_open]
-    times.collect(closed)
-    for _ in range(2):
-        assert times.busiest(9) == {("User:alice", "consumer"): 7, ("User:alice", ""): 3}
-
-
-def test_a_flood_of_long_ids_is_bounded_and_hides_no_busy_client():
-    times = LoopTimeByClient()
-    for number in range(4 * CLIENTS_MAX):
-        times.add(session(f"{number}{'😀' * 999}", "😀" * 999), 1)
-        if number == 2 * CLIENTS_MAX:
-            times.add(session("busy"), 50)
-    assert len(times.busiest(9 * CLIENTS_MAX)) <= CLIENTS_MAX
-    load = watch_of(times, CpuSample(0, 0), CpuSample(60, 60)).report()
+def test_a_report_of_many_long_names_fits_a_string_of_the_protocol():
+    tracker = UsageTracker()
+    for number in range(4 * ROWS_MAX):
+        tracker.add(session(f"{number}{'😀' * 999}", "😀" * 999), Usage(loop_ns=1e9))
+    tracker.add(session("busy"), Usage(loop_ns=50e9))
+    watch = watch_of(tracker, CpuSample(0, 0), CpuSample(60, 60), CpuSample(60, 60))
+    watch.end_period()
+    load = watch.report()
     assert (len(load.clients), load.clients[0].client_id) == (REPORTED_CLIENTS_MAX, "busy")
-    assert len(load.encode()) < 2**15  # a string of the protocol
+    assert len(load.encode()) < 2**15
     assert BrokerLoad.decode(load.encode()) == load
 
 
 def test_a_burst_is_averaged_over_a_minute_and_then_forgotten():
-    times, now = LoopTimeByClient(), 0
-    watch = BrokerLoadMonitor(lambda: CpuSample(now, running=min(now, 6)), times)
-    times.add(session("burst"), 6)
+    tracker, now = UsageTracker(), 0
+    watch = BrokerLoadMonitor(lambda: CpuSample(now, running=min(now, 6)), tracker)
+    tracker.add(session("burst"), Usage(loop_ns=6e9))
     reports = []
     while (now := now + 10) <= 70:
         watch.end_period()
@@ -72,7 +66,7 @@ def test_a_burst_is_averaged_over_a_minute_and_then_forgotten():
     ],
 )
 def test_utilization_includes_waits_and_the_quota_and_never_exceeds_one(first, last, utilization):
-    assert watch_of(LoopTimeByClient(), first, last).report().utilization == utilization
+    assert watch_of(UsageTracker(), first, last).report().utilization == utilization
 
 
 @pytest.mark.parametrize(("version", "unlimited"), [(1, "-1"), (2, "max")])
