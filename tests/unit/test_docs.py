@@ -3,6 +3,7 @@
 import importlib
 import re
 import subprocess
+import tomllib
 
 import pytest
 import yaml
@@ -38,6 +39,13 @@ def test_the_readme_counts_the_tests_of_kafka_that_are_not_run():
     excuses = read_left_out((ROOT / "tests/kafka_suite/left_out.toml").read_text("utf-8"))
     count = sum(excuse.kind == "not_run" for excuse in excuses.values())
     assert f"Another {count} tests are not run" in (ROOT / "README.md").read_text("utf-8")
+
+
+def test_the_readme_counts_the_tests_of_kafka_that_run_with_an_old_default():
+    listed = tomllib.loads((ROOT / "tests/kafka_suite/classes.toml").read_text("utf-8"))
+    count = len(listed["reading_uncommitted"] + listed["reusing_offsets"])
+    readme = " ".join((ROOT / "README.md").read_text("utf-8").split())
+    assert f"In {count} tests, Ottla runs with an old default" in readme
 
 
 def test_no_shell_block_has_a_comment_which_zsh_would_pass_on_as_arguments():
