@@ -1,9 +1,8 @@
 """Decides what the local logs must keep for the archive, and reads their tiered records.
 
-The *archive* is the folder or bucket that stores a cluster's backups and tiered records. An
-*archive manifest* is the object that lists the archive's records at one moment. A *hold* marks the
-local records that retention and compaction must keep because the archive still needs them. The
-offsets of a tiered partition are:
+The *archive* is the folder or bucket that stores a cluster's backups and tiered records. A *hold*
+marks the local records that retention and compaction must keep because the archive still needs
+them. The offsets of a tiered partition are:
 
     start           local start        end in the archive     high watermark
       |─── archive only ───|─── both tiers ───|─── local only ───|

@@ -1,10 +1,9 @@
 """Assembles a broker's parts for backups and tiered storage, and reports their problems.
 
-The *archive* is the folder or bucket that stores a cluster's backups and tiered records. An
-*archive manifest* is the object that lists the archive's records at one moment. The *archive
-coordinator* is the one broker that writes the manifests. For each manifest it takes a *cut*, the
-offsets of all partitions at one consistent moment. A *restore point* is a manifest from which the
-cluster can be restored.
+The *archive* is the folder or bucket that stores a cluster's backups and tiered records. The
+*archive coordinator* is the one broker that writes the manifests. For each manifest it takes a
+*cut*, the offsets of all partitions at one consistent moment. A *restore point* is a manifest from
+which the cluster can be restored.
 
 `view` is this broker's copy of the committed manifest. In a *refill*, a leader copies records that
 it lacks from the archive.

@@ -1,9 +1,8 @@
 """A broker's copy of the committed archive manifest.
 
-The *archive* is the folder or bucket that stores a cluster's backups and tiered records. An
-*archive manifest* is the object that lists the archive's records at one moment. A manifest is
-*committed* once the cluster's metadata stores its key. The cluster *owns* the archive while it may
-write there, which membership.py checks.
+The *archive* is the folder or bucket that stores a cluster's backups and tiered records. An archive
+manifest is *committed* once the cluster's metadata stores its key. The cluster *owns* the archive
+while it may write there, which membership.py checks.
 """
 
 from __future__ import annotations

@@ -1,9 +1,9 @@
 """Asks the controller to change the metadata about the archive.
 
-The *archive* is the folder or bucket with the cluster's backups and tiered records. An *archive
-manifest* lists its records at one moment, and manifests are numbered by *generation*. The *head* is
-the latest committed manifest. A topic's *restore* is the metadata entry which says that the topic
-is filled from a manifest. controller/decisions/archive_commands.py executes the commands.
+The *archive* is the folder or bucket with the cluster's backups and tiered records. Manifests are
+numbered by *generation*. The *head* is the latest committed manifest. A topic's *restore* is the
+metadata entry which says that the topic is filled from a manifest.
+controller/decisions/archive_commands.py executes the commands.
 """
 
 from __future__ import annotations

@@ -1,8 +1,7 @@
 """The coordinators' part in the restore of a cluster (broker/archive/restore/restoring.py).
 
-A *restore point* is the backup that is being restored, and its *manifest* lists the records in the
-archive. The *outcome* of a transactional id is its state in the restore point, with any unfinished
-transaction committed or aborted.
+A *restore point* is the backup that is being restored. The *outcome* of a transactional id is its
+state in the restore point, with any unfinished transaction committed or aborted.
 
 `__transaction_state` is not restored as a topic: this cluster may have its own, with open
 transactions and another number of partitions. Each coordinator reads the restore point's copy, and

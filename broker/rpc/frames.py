@@ -7,9 +7,8 @@
     | uint24       | uint8  | uint8  | uint31             |               |
     +--------------+--------+--------+--------------------+----- ... -----+
 
-A *message* is a gRPC message (messages.py), and a *call* is one gRPC stream. A received message is
-copied once, out of the receive buffer. A message that is larger than this buffer is read directly
-into a buffer of its own.
+A *message* is a gRPC message (messages.py). A received message is copied once, out of the receive
+buffer. A message that is larger than this buffer is read directly into a buffer of its own.
 """
 
 from __future__ import annotations

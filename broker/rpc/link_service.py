@@ -1,7 +1,7 @@
 """Serves the calls that other brokers make over links (links.py).
 
-A *link* is a long-lived gRPC stream from one broker, which carries many numbered calls. Its first
-message, the *hello*, identifies the sender and the intended receiver.
+A link (links.py) carries many numbered calls. Its first message, the *hello*, identifies the sender
+and the intended receiver.
 
 The calls of one broker must start in the order in which it sent them. After a reconnect, a delayed
 call on the old link could arrive later than calls on the new one. A new link therefore cancels the

@@ -1,9 +1,8 @@
 """One HTTP request in the web process: its calls to the node, and its response.
 
 The *web process* is the node's child process that serves the console and the HTTP API. It has no
-access to the cluster of its own. A *call* is a message that asks the node for data or an action
-(broker/http/site/messages.py), and the node sends a *reply*. This module also has the path router
-and the concurrency limit that the handlers share.
+access to the cluster of its own. The node answers each call (broker/http/site/messages.py) with a
+*reply*. This module also has the path router and the concurrency limit that the handlers share.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Gives a request handler Kafka clients and reports that act with the rights of its user.
 
 Handlers of the console and the HTTP API run in the web process, a child of the node. They reach the
-cluster only through *calls* to the node (broker/http/site/messages.py). A *right* is a permission
+cluster only through calls to the node (broker/http/site/messages.py). A *right* is a permission
 that ACLs grant.
 """
 

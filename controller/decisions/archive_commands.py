@@ -1,8 +1,8 @@
 """Decisions about the archive. They raise UNSUPPORTED_VERSION below `metadata.version` 27.
 
-The *archive* is the folder or bucket with the cluster's backups and tiered records. A *manifest* is
-an object in it that lists the archived records at one moment. The *head* is the latest committed
-manifest. The controller orders the commits, so the object store needs no compare-and-set.
+The *archive* is the folder or bucket with the cluster's backups and tiered records. The *head* is
+the latest committed manifest. The controller orders the commits, so the object store needs no
+compare-and-set.
 
 A partition's *floor* is the offset below which DeleteRecords has deleted its tiered records. A
 *restore* marks a topic whose replicas are filled (*seeded*) from a manifest.

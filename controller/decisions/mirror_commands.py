@@ -1,8 +1,7 @@
 """Decisions about mirror links. They raise UNSUPPORTED_VERSION below `metadata.version` 28.
 
-A *mirror link* copies topics from another cluster, the *source*. The copies are read-only. To
-*promote* a topic is to stop copying and open it for writes. To *adopt* an existing topic is to make
-it a read-only copy. The states of a topic are:
+A mirror link's copies are read-only. To *promote* a topic is to stop copying and open it for
+writes. To *adopt* an existing topic is to make it a read-only copy. The states of a topic are:
 
     (none) ──create──▶ mirroring, stopped, promoting ──promote──▶ promoted ──delete link──▶ ordinary
                           ▲       (read-only)                        │                        │

@@ -1,8 +1,7 @@
 """The metadata records of mirror links and mirrored topics. They need `metadata.version` 28.
 
-A *mirror link* copies topics from another cluster, the *source*. The copies are read-only until
-they are *promoted*, which stops the copying and opens them for writes. decisions/mirror_commands.py
-changes these records.
+A mirror link's copies are read-only until they are *promoted*, which stops the copying and opens
+them for writes. decisions/mirror_commands.py changes these records.
 """
 
 from __future__ import annotations

@@ -30,8 +30,7 @@ Terms:
 - To *set aside* a log is to rename its folder out of use, and keep its records.
 - A *cut-off* blocks all access of a principal until an administrator lifts it.
 - A deleted topic can be *undeleted* until it is *purged*.
-- The *archive* is the folder or bucket with backups and tiered records. A *manifest* lists its
-  contents.
+- The *archive* is the folder or bucket with backups and tiered records.
 """
 
 from __future__ import annotations
@@ -930,8 +929,7 @@ class ClusterState:
     def is_mirrored(self, topic_id: Uuid) -> bool:
         """Return whether only a mirror link may change the topic.
 
-        A *mirror link* copies topics from another cluster. The copies are read-only until they are
-        *promoted*.
+        A mirror link's copies are read-only until they are *promoted*.
         """
         mirrored = self.mirrored_topics.get(topic_id)
         return mirrored is not None and mirrored.state is not MirrorState.PROMOTED

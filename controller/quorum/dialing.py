@@ -1,10 +1,9 @@
 """The outgoing connection from this controller to one other voter of the Raft quorum.
 
-A *call* is one long-lived gRPC stream, which carries Raft messages in one direction. Each
-`OutgoingVoterConnection` has a thread that opens a call, and opens a new one whenever the call
-ends. A call begins with a handshake: this voter sends a `Hello`, and the other voter responds with
-a `Welcome` or refuses the call. Messages are dropped while no call is open. listening.py is the
-receiving side.
+A call carries Raft messages in one direction. Each `OutgoingVoterConnection` has a thread that
+opens a call, and opens a new one whenever the call ends. A call begins with a handshake: this voter
+sends a `Hello`, and the other voter responds with a `Welcome` or refuses the call. Messages are
+dropped while no call is open. listening.py is the receiving side.
 """
 
 from __future__ import annotations

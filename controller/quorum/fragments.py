@@ -1,6 +1,6 @@
 """Splits large batches of Raft messages into fragments, to keep the leader on a slow network.
 
-A *batch* is a group of Raft messages, and a *call* is the gRPC stream between two controllers.
+A *batch* is a group of Raft messages.
 
 gRPC delivers only whole messages. If entries or a snapshot take longer to transfer than the
 election timeout, the follower receives nothing in that time and starts an election. The next leader

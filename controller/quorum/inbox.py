@@ -1,7 +1,6 @@
 """The events that other threads send to a controller's Raft thread, which processes them in order.
 
-A *voter* is a controller in the Raft quorum. A *call* is the gRPC stream on which one voter sends
-its messages to another.
+A *voter* is a controller in the Raft quorum.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Detects that a controller has died although its gRPC stream to this controller is still open.
 
-Such a stream, a *call*, carries batches of Raft messages. While a voter's call is open, a second
+Such a stream, a call, carries batches of Raft messages. While a voter's call is open, a second
 process with the same node id and metadata folder is refused as a duplicate. A dead call must
 therefore be recognized, or the restarted voter could not connect.
 

@@ -1,8 +1,8 @@
 """The Raft listener: the gRPC server on which a controller receives from the other controllers.
 
-A *call* is a long-lived gRPC stream on which another voter sends Raft messages (dialing.py). It
-begins with a handshake, the `Hello`. The listener accepts only known nodes, and keeps one call per
-node id. It also refuses a second process that runs on a copy of a voter's metadata folder.
+A call of another voter (dialing.py) begins with a handshake, the `Hello`. The listener accepts only
+known nodes, and keeps one call per node id. It also refuses a second process that runs on a copy of
+a voter's metadata folder.
 
 The separate `Status` request reports this controller's state, also to controllers that are not
 voters yet.

@@ -1,8 +1,7 @@
 """The Raft messages between controllers (*voters*), their protobuf encoding, and the handshake.
 
-The messages travel on long-lived gRPC streams, called *calls* (proto/raft.proto). A *directory id*
-identifies a voter's metadata folder, so that a node with a new disk is not mistaken for the old
-voter.
+The messages travel on calls (proto/raft.proto). A *directory id* identifies a voter's metadata
+folder, so that a node with a new disk is not mistaken for the old voter.
 
 The names are those of the Raft paper, and of the Raft thesis for PreVote (9.6) and TimeoutNow
 (3.10). In each message except PreVote, `term` is the sender's current term.

@@ -1,7 +1,6 @@
 """Carries Raft messages between the controllers (*voters*) over gRPC.
 
 For each pair of voters, messages arrive in order and at most once. Only known voters may send them.
-A *call* is one long-lived gRPC stream.
 
 Each voter dials every other voter and sends on the call that it opened, so two one-way streams
 connect a pair. For each peer, one thread dials, one waits for the end of the call, and one of

@@ -12,11 +12,10 @@ below `data/` are bare bytes: a `Location` has their size and CRC. The others ha
     "OTTLAARC" | version uint16 | CRC-32C of the rest, uint32 | zlib stream of the message
 
 ID is the id of the cluster that wrote the object. A *member* object registers that cluster in the
-archive. A *manifest* lists the archive's records at one moment, and its *generation* is its
-sequence number. A *head* is a small object that publishes the key of a committed manifest, so that
-other clusters can find the manifest. A *pin* is an object by which one cluster stops another from
-deleting a manifest and its objects. A *page* is a part of a manifest's list of record ranges that
-is stored separately.
+archive. A manifest's *generation* is its sequence number. A *head* is a small object that publishes
+the key of a committed manifest, so that other clusters can find the manifest. A *pin* is an object
+by which one cluster stops another from deleting a manifest and its objects. A *page* is a part of a
+manifest's list of record ranges that is stored separately.
 """
 
 from __future__ import annotations

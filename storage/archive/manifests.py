@@ -1,10 +1,9 @@
 """Reads and writes manifests, and reads the objects that they refer to.
 
-An *archive manifest* is the object that lists the archive's records at one moment. Its *generation*
-is its sequence number. A *head* is a small object that publishes the key of a committed manifest,
-so that other clusters can find the manifest. An *extent* is a range of one partition's batches
-inside an object of the archive. A *page* is a stored list of extents, which the manifest refers to
-with a single entry.
+An archive manifest's *generation* is its sequence number. A *head* is a small object that publishes
+the key of a committed manifest, so that other clusters can find the manifest. An *extent* is a
+range of one partition's batches inside an object of the archive. A *page* is a stored list of
+extents, which the manifest refers to with a single entry.
 
 All functions may raise ArchiveError.
 """

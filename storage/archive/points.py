@@ -1,10 +1,9 @@
 """Finds restore points in an archive, without a cluster. All functions may raise ArchiveError.
 
-An *archive manifest* is the object that lists the archive's records at one moment. A *restore
-point*, or point, is a manifest from which the cluster can be restored. A *history* is the chain of
-manifests that one cluster writes under one key prefix. A `Member` object registers each cluster,
-and a *head* points to a manifest (layout.py). A *page* is a stored list of extents, which the
-manifest refers to with a single entry.
+A *restore point*, or point, is a manifest from which the cluster can be restored. A *history* is
+the chain of manifests that one cluster writes under one key prefix. A `Member` object registers
+each cluster, and a *head* points to a manifest (layout.py). A *page* is a stored list of extents,
+which the manifest refers to with a single entry.
 """
 
 from __future__ import annotations

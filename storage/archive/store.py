@@ -1,7 +1,7 @@
 """The interface of the folder or bucket that stores an archive, and its errors.
 
 The *archive* is the folder or bucket that stores a cluster's backups and tiered records. It
-consists of *objects*, each with a key. Its *manifests* list the objects with their sizes and
+consists of *objects*, each with a key. Its manifests list the objects with their sizes and
 checksums. An *extent* is a range of one partition's batches inside an object of the archive.
 """
 

@@ -1,10 +1,9 @@
 """Reads everything that the restore points of an archive need, and checks it. Writes nothing.
 
-An *archive manifest* is the object that lists the archive's records at one moment. A *restore
-point*, or point, is a manifest from which the cluster can be restored. An *extent* is a range of
-one partition's batches inside an object of the archive. A *page* is a stored list of extents, which
-the manifest refers to with a single entry. An *entry* is an extent or a page, and a *finding* is a
-fault in an entry.
+A *restore point*, or point, is a manifest from which the cluster can be restored. An *extent* is a
+range of one partition's batches inside an object of the archive. A *page* is a stored list of
+extents, which the manifest refers to with a single entry. An *entry* is an extent or a page, and a
+*finding* is a fault in an entry.
 
 Manifests are checked oldest first. An extent appears in every manifest from its upload until its
 removal. To read each extent only once, it is therefore enough to remember the findings for the

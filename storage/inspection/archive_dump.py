@@ -1,6 +1,6 @@
 """Turns a topic or an object of an archive into rows for `ottla log dump --archive`.
 
-The *archive* is the folder or bucket with a cluster's backups and tiered records. Its *manifest*
+The *archive* is the folder or bucket with a cluster's backups and tiered records. Its manifest
 lists the records of each partition as *extents*: ranges of offsets, each stored in one object. A
 *page* is a stored list of further extents. The other metadata objects (heads, pins and members; see
 storage/archive) are only decoded and printed.

@@ -5,8 +5,8 @@ recovery point is an error. Above it, the severity depends on the *verdict*: how
 recovery would classify those offsets at its next start, for example as torn or damaged
 (verdicts.py). Without checkpoints and a manifest, every fault is an error.
 
-The *manifest* is the file in a log's folder that lists its segments. The *checkpoints* store the
-recovery point, the leader epochs and a copy of the manifest outside the log.
+The *checkpoints* store the recovery point, the leader epochs and a copy of the manifest outside the
+log.
 """
 
 from __future__ import annotations

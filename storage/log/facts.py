@@ -1,8 +1,7 @@
 """Updates the fields of a log's manifest other than its segments, such as its start offset.
 
-The log's *manifest* is the file that lists its segments and its deliberate deletions. Its other
-fields are called *facts* here. A fact changes in memory at once. The write of the manifest is added
-to the log's write queue, so it reaches the disk in order with the appends.
+The manifest's other fields are called *facts* here. A fact changes in memory at once. The write of
+the manifest is added to the log's write queue, so it reaches the disk in order with the appends.
 """
 
 from __future__ import annotations

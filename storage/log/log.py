@@ -19,10 +19,9 @@ appends another log's batches, and expiry.py removes old records. A part refers 
 or drops the reference in `abandon`. Otherwise the log would leak, because the garbage collector
 never frees a reference cycle that existed at a `gc.freeze`.
 
-The log's *manifest* is the file that lists its segments and its deliberate deletions. The
-*checkpoints* are the broker's database of each log's offsets and leader epochs, outside the log's
-folder. A *damaged range* is a span of offsets whose bytes are corrupt or missing. *Housekeeping* is
-the background work on all logs, such as flushes and retention.
+The *checkpoints* are the broker's database of each log's offsets and leader epochs, outside the
+log's folder. A *damaged range* is a span of offsets whose bytes are corrupt or missing.
+*Housekeeping* is the background work on all logs, such as flushes and retention.
 
 A method changes the state in memory at once. It adds the matching file changes to a write queue,
 which the log directory's writer thread runs in order. An append syncs nothing. Only what lies below

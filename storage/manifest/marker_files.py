@@ -1,8 +1,7 @@
 """The files that replace the log manifest below `metadata.version` 29. Older releases read them.
 
-The log's *manifest* is the file that lists its segments and its deliberate deletions. The *marker
-files* below store the manifest's other fields, mostly in their names. They are unrelated to
-transaction markers. N is an offset.
+The *marker files* below store the manifest's other fields, mostly in their names. They are
+unrelated to transaction markers. N is an offset.
 
     compaction.state    crc32c of the rest uint32 | Removed, 2 × int64 | Pending, 4 × int64
     N.txnsum            size of N.txnindex uint32 | its CRC-32C uint32; empty: it is damaged

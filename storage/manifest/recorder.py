@@ -1,7 +1,6 @@
 """Tracks the log manifest of an open log in memory, and writes its changes.
 
-The log's *manifest* is the file that lists its segments and its deliberate deletions. To *commit* a
-change is to write it to that file.
+To *commit* a change is to write it to the manifest.
 
 The event loop changes a log in memory first, and the log's write queue changes the files later. The
 manifest must describe the files, and not the memory. So the manifest changes only in a step of that

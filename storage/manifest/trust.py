@@ -1,7 +1,7 @@
 """How far a log can be trusted after a start (tests/SAFETY.md, rule 49).
 
-Recovery compares a log's files with its *manifest*, the file that lists the segments that should
-exist. The result tells replication whether the replica may still be treated as complete.
+Recovery compares a log's files with its manifest. The result tells replication whether the replica
+may still be treated as complete.
 """
 
 from __future__ import annotations

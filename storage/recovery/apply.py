@@ -5,12 +5,11 @@ If a crash interrupts this, the next start repeats all three steps, and reaches 
 Step 1, the *survey*, reads the folder (survey.py). Step 2 gives each file a *verdict*, such as
 intact, missing or leftover (verdict.py). `recover_log` runs all three steps.
 
-The log's *manifest* is the file that lists its segments and its deliberate deletions. The
-*checkpoints* are the broker's database of each log's offsets and leader epochs, outside the log's
-folder. They also keep a *copy* of the manifest. *Marker files* are the small files that replace the
-manifest below `metadata.version` 29; they are unrelated to transaction markers. A *swap* replaces
-segments with a rewritten one, whose files are first written as `*.cleaned`. A *damaged range* is a
-span of offsets whose bytes are corrupt or missing.
+The *checkpoints* are the broker's database of each log's offsets and leader epochs, outside the
+log's folder. They also keep a *copy* of the manifest. *Marker files* are the small files that
+replace the manifest below `metadata.version` 29; they are unrelated to transaction markers. A
+*swap* replaces segments with a rewritten one, whose files are first written as `*.cleaned`. A
+*damaged range* is a span of offsets whose bytes are corrupt or missing.
 """
 
 from __future__ import annotations

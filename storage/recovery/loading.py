@@ -7,10 +7,9 @@ This is the last part of recovery (apply.py). It uses the *survey*, which lists 
 and the *judgement*, which says which of them belong to the log.
 
 The *recovery point* is the offset below which the log is synced to the disk. The *index point* is
-the offset below which the index entries are saved and synced. The log's *manifest* is the file that
-lists its segments and its deliberate deletions. To *replay* batches is to read them again, in order
-to rebuild the producer state and the aborted transactions. A damaged range is *unreplayed* if the
-producer state was rebuilt without the batches in that range.
+the offset below which the index entries are saved and synced. To *replay* batches is to read them
+again, in order to rebuild the producer state and the aborted transactions. A damaged range is
+*unreplayed* if the producer state was rebuilt without the batches in that range.
 """
 
 from __future__ import annotations

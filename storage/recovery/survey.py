@@ -3,11 +3,10 @@
 The result is the *survey*. Taking it changes no file, so `ottla log verify` uses it too. For each
 segment that the manifest lists, the first and the last batch header are read.
 
-The log's *manifest* is the file that lists its segments and its deliberate deletions. The
-*checkpoints* are the broker's database of each log's offsets and leader epochs, outside the log's
-folder. They also keep a copy of the manifest. *Marker files* are the small files that replace the
-manifest below `metadata.version` 29; they are unrelated to transaction markers. A *swap* replaces
-segments with a rewritten one, whose files are first written as `*.cleaned`.
+The *checkpoints* are the broker's database of each log's offsets and leader epochs, outside the
+log's folder. They also keep a copy of the manifest. *Marker files* are the small files that replace
+the manifest below `metadata.version` 29; they are unrelated to transaction markers. A *swap*
+replaces segments with a rewritten one, whose files are first written as `*.cleaned`.
 """
 
 from __future__ import annotations

@@ -13,9 +13,8 @@
 
 `judge` decides about whole files. `judge_bad_batches` decides while the tail is scanned.
 
-The log's *manifest* is the file that lists its segments and its deliberate deletions. The
-*checkpoints* are the broker's database of each log's offsets and leader epochs, outside the log's
-folder. They also keep a *copy* of the manifest. The *survey* is what step 1 has read from the
+The *checkpoints* are the broker's database of each log's offsets and leader epochs, outside the
+log's folder. They also keep a *copy* of the manifest. The *survey* is what step 1 has read from the
 folder (survey.py).
 
 A *verdict* classifies a file or a span of bytes; `Verdict` explains each one. The *tail* is the

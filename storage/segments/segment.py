@@ -12,9 +12,9 @@ A segment consists of its `files`, its `indexes`, its `transactions` and its `ch
 locating.py finds its batches, indexing.py loads or rebuilds its indexes, and truncation.py cuts it.
 
 A segment's *content* is its expected size and checksums (`SegmentFingerprint`), as the manifest
-records them. The manifest is the log's file that lists its segments. A *block* is about 32 KiB of a
-segment's batches, with one checksum. A *damaged range* is a span of offsets whose bytes are corrupt
-or missing. A *scrub* is the periodic read of all logs that looks for damage.
+records them. A *block* is about 32 KiB of a segment's batches, with one checksum. A *damaged range*
+is a span of offsets whose bytes are corrupt or missing. A *scrub* is the periodic read of all logs
+that looks for damage.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Replaces segments with the output of their compaction, safely against crashes (a *swap*).
 
 The old segments are the *sources*, and the new one is the *cleaned* segment. A crash leaves either
-the sources or the cleaned segment. The *manifest* is the log's file that lists its segments.
+the sources or the cleaned segment.
 
 1. The files of the cleaned segment N are written and synced as `N.*.cleaned`.
 2. The manifest lists it in the place of the sources, and records the swap as pending. From then on,

@@ -1,9 +1,8 @@
 """Shortens one segment, and derives what its indexes and its manifest entry are afterwards.
 
-The manifest is the log's file that lists its segments. An entry includes the segment's *content*:
-its size and its checksum (the *digest*, see entries.py). If the content is unknown after a
-truncation, a later read of the whole segment computes it again. A *boundary* is the byte position
-between two batches.
+An entry includes the segment's *content*: its size and its checksum (the *digest*, see entries.py).
+If the content is unknown after a truncation, a later read of the whole segment computes it again. A
+*boundary* is the byte position between two batches.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Imports and starts the mirror service (`broker.mirror`) only when it is needed.
 
-The service copies topics from other clusters, through one *link* for each source cluster. It is
+The service copies topics from other clusters, through one link for each source cluster. It is
 needed once the cluster has a link, or an admin request for mirrors arrives.
 """
 

@@ -1,6 +1,6 @@
 """OttlaCall (key 17000), version 0: carries the admin requests that Ottla has and Kafka lacks.
 
-Such a request is named a *call* (`ottla.protocol.calls.call`), and calls/serving.py serves it. The
+Such a request is named a call (`ottla.protocol.calls.call`), and calls/serving.py serves it. The
 call `PROBE` only tests whether this API reaches the broker, and gets an empty response.
 """
 

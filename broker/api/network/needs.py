@@ -3,7 +3,7 @@
 A broker that has lost contact with the controller may have been replaced as a leader or a
 coordinator without its knowledge. A *confirmation* is the promise of the active controller, or of
 the other brokers, that this has not happened. A request's *need* is the fact that must be confirmed
-before the broker responds. A *call* is an administrative request that only Ottla has.
+before the broker responds.
 """
 
 from __future__ import annotations

@@ -10,9 +10,8 @@ upload and before the commit, the coordinator checks that its cluster owns the h
 
 Terms:
 
-- An *archive manifest* is the object that lists the archive's records at one moment. Its
-  *generation* is its sequence number. A manifest is *committed* once the cluster's metadata stores
-  its key.
+- An archive manifest's *generation* is its sequence number. A manifest is *committed* once the
+  cluster's metadata stores its key.
 - A *cut* is the set of all partitions' offsets at one consistent moment.
 - A *head* is a small object that publishes the key of a committed manifest, so that other clusters
   can find the manifest.

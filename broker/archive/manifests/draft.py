@@ -1,8 +1,7 @@
 """The next archive manifest while the coordinator prepares it: its topics and pending uploads.
 
-An *archive manifest* is the object that lists the archive's records at one moment. A manifest is
-*committed* once the cluster's metadata stores its key. A *cut* is the set of all partitions'
-offsets at one consistent moment. A *position* is one partition's entry in the cut.
+An archive manifest is *committed* once the cluster's metadata stores its key. A *cut* is the set of
+all partitions' offsets at one consistent moment. A *position* is one partition's entry in the cut.
 
 An *extent* is a range of one partition's batches inside an object of the archive. A *restore
 point*, or point, is a manifest from which the cluster can be restored. A point with a name never

@@ -1,8 +1,7 @@
 """Asks the leaders to upload the records that the next archive manifest needs.
 
-This runs on the archive coordinator. An *archive manifest* is the object that lists the archive's
-records at one moment. A *cut* is the set of all partitions' offsets at one consistent moment. An
-upload is *routine* if no caller waits for its manifest. The *lag limit* is
+This runs on the archive coordinator. A *cut* is the set of all partitions' offsets at one
+consistent moment. An upload is *routine* if no caller waits for its manifest. The *lag limit* is
 `ottla.archive.lag.max.ms`.
 """
 

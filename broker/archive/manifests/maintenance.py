@@ -2,8 +2,7 @@
 
 Terms:
 
-- An *archive manifest* is the object that lists the archive's records at one moment. A *restore
-  point*, or point, is a manifest from which the cluster can be restored.
+- A *restore point*, or point, is a manifest from which the cluster can be restored.
 - A *sweep* deletes the objects that no kept manifest refers to. A *prune* is a sweep that an
   operator requests.
 - A *history* is the chain of manifests that one cluster writes under one key prefix. A cluster must

@@ -6,10 +6,9 @@
 
 A restore point that needs a damaged object is dropped.
 
-This is the logic of `ottla backup repair`. An *archive manifest* is the object that lists the
-archive's records at one moment. An *extent* is a range of one partition's batches inside an object
-of the archive. A *page* is a stored list of extents, which the manifest refers to with a single
-entry. A *cut* is the set of all partitions' offsets at one consistent moment.
+This is the logic of `ottla backup repair`. An *extent* is a range of one partition's batches inside
+an object of the archive. A *page* is a stored list of extents, which the manifest refers to with a
+single entry. A *cut* is the set of all partitions' offsets at one consistent moment.
 """
 
 from __future__ import annotations

@@ -1,9 +1,9 @@
 """Decides when a new leader must copy missing records from the archive (a *refill*).
 
 A leader whose log is shorter than the archive refills the log before it serves. An elected replica
-compares its log with its broker's in-memory copy of the *archive manifest*, which lists the
-archived records. If that copy is out of date, the replica may wait for the current manifest. The
-wait depends on the replica's state before the election:
+compares its log with its broker's in-memory copy of the archive manifest. If that copy is out of
+date, the replica may wait for the current manifest. The wait depends on the replica's state before
+the election:
 
     in sync or eligible                      not at all
     the same, but its process has crashed    for the first attempt, at most

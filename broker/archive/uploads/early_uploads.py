@@ -1,7 +1,7 @@
 """Lets a busy leader upload batches early, while they are still in the page cache.
 
 Normally the archive coordinator takes a *cut* (a consistent set of all partitions' offsets), asks
-the leaders to upload up to it, and writes a *manifest* that lists the uploaded objects. By then the
+the leaders to upload up to it, and writes a manifest that lists the uploaded objects. By then the
 batches may be half a minute old. Reading them from the disk would slow producers more than all the
 rest of a backup.
 

@@ -1,9 +1,8 @@
 """Decides how a partition's extents change between archive manifests. Pure.
 
-An *archive manifest* is the object that lists the archive's records at one moment. An *extent* is a
-range of one partition's batches inside an object of the archive. A *page* is a stored list of
-extents, which the manifest refers to with a single entry. A compacted log is uploaded *whole* from
-time to time, which replaces all its extents.
+An *extent* is a range of one partition's batches inside an object of the archive. A *page* is a
+stored list of extents, which the manifest refers to with a single entry. A compacted log is
+uploaded *whole* from time to time, which replaces all its extents.
 
 The functions change the protobuf messages that they are given, which belong to a manifest that is
 not committed yet.

@@ -1,8 +1,8 @@
 """Serves the archive coordinator on a leader: reports the offsets, and uploads the batches.
 
-The *archive coordinator* is the broker that writes the *manifests*, which list the archive's
-records. It chooses the ranges, and the leader only uploads them. Records are archived only once a
-manifest lists them. Every batch is checked, and an upload ends before a damaged batch.
+The *archive coordinator* is the broker that writes the manifests. It chooses the ranges, and the
+leader only uploads them. Records are archived only once a manifest lists them. Every batch is
+checked, and an upload ends before a damaged batch.
 
 An *extent* is a range of one partition's batches inside an object of the archive. An `ObjectPacker`
 collects extents into objects. A *whole* upload replaces all extents of a compacted log. In a

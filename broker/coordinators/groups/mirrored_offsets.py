@@ -1,7 +1,7 @@
 """Stores the committed offsets of mirrored topics, which are copied from a source cluster.
 
-A *link* is the connection through which a mirror copies one source cluster. Its code for offsets is
-in broker/mirror/syncing/groups.py. A *turn* collects the records to append.
+The mirror link's code for offsets is in broker/mirror/syncing/groups.py. A *turn* collects the
+records to append.
 
 A *period* is a number that identifies one stretch of time in which a topic is mirrored. If a local
 client commits a different offset during that time, the offset is stored with the period, and the

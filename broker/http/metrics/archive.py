@@ -1,8 +1,8 @@
 """Metrics of backups and tiered storage. A broker without an archive has none of them.
 
-The *archive* is the folder or bucket that stores backups and tiered records. Its *manifest* lists
-those records, and a *restore point* is a manifest from which a cluster can be restored. A collector
-yields None where the event loop may do other work.
+The *archive* is the folder or bucket that stores backups and tiered records. A *restore point* is a
+manifest from which a cluster can be restored. A collector yields None where the event loop may do
+other work.
 
 The metrics that begin with `ottla_remote_` have the names and meanings of Kafka's (KIP-405,
 KIP-963).

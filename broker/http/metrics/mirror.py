@@ -1,8 +1,4 @@
-"""Metrics of mirror links. Only the broker that runs the links reports samples.
-
-A *mirror link* is the connection through which this cluster copies the topics of one source
-cluster.
-"""
+"""Metrics of mirror links. Only the broker that runs the links reports samples."""
 
 from __future__ import annotations
 

@@ -9,6 +9,6 @@ logins.py, sessions.py            authenticate the user
 sign_on.py, openid.py             authenticate the user through an OpenID provider
 history.py, samples.py, logs.py   combine the reports of all brokers
 
-The *web process* is a child process of the node that renders pages and responses. It makes *calls*
+The *web process* is a child process of the node that renders pages and responses. It makes calls
 back to the node for all data.
 """

@@ -1,7 +1,7 @@
 """Runs the child process that serves the console and the HTTP API. It starts on demand.
 
 The node passes each HTTP request to this *web process* over a socket pair. The process sends
-*calls* back to get data, and finally the response. messages.py defines these messages.
+calls back to get data, and finally the response. messages.py defines these messages.
 """
 
 from __future__ import annotations

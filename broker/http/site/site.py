@@ -2,7 +2,7 @@
 
 For each request it checks the scheme, host and origin, authenticates the user, and receives the
 body. It then relays the request to the *web process*, a child process that builds the response.
-That process gets all its data through *calls* back to the node (messages.py), which are served with
+That process gets all its data through calls back to the node (messages.py), which are served with
 the user's rights. `Problem` is the exception for an HTTP error response.
 """
 

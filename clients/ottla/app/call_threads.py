@@ -1,7 +1,6 @@
 """Threads for the plain (`def`) functions of a call that runs on the event loop.
 
-A *call* is one invocation of a user's handler for a record, with its middleware and dependencies. A
-call borrows one thread for all its plain functions, since a database connection belongs to its
+A call borrows one thread for all its plain functions, since a database connection belongs to its
 thread. Python cannot kill a thread, so a cancelled call abandons its thread. The thread then
 finishes its function and the call's clean-up, and exits. Until the thread exits, no call for the
 same record key starts, so the order per key is kept.

@@ -2,10 +2,9 @@
 
 A result that goes to the listener's `to` topic is called an *answer*. This module sends nothing.
 
-A *handler* is the user's function, and a *call* is one invocation for a record or a batch. A
-`Listener` is a handler with its topics and options. *Outputs* are the records that calls produce:
-answers, and with `exactly_once` also the handler's sends, which a `Stage` buffers until the call
-has succeeded.
+A *handler* is the user's function. A `Listener` is a handler with its topics and options. *Outputs*
+are the records that calls produce: answers, and with `exactly_once` also the handler's sends, which
+a `Stage` buffers until the call has succeeded.
 """
 
 from __future__ import annotations

@@ -5,8 +5,6 @@ session of SQLAlchemy that outlives a call refuses all work after an error, unti
 In both cases one dropped connection would fail all later records.
 
 This module imports neither library unless the program has imported it.
-
-A *call* is one invocation of a listener's handler, the user's function for a record.
 """
 
 from __future__ import annotations

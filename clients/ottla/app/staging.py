@@ -1,9 +1,8 @@
 """Keeps the sends of a call with `exactly_once`, or of a transaction block, in memory.
 
-A *call* is one invocation of a listener's handler, and a *block* is a ``with app.transaction()``
-statement. The buffer is called a *stage*, and the context variable `current_stage` has the
-innermost one. The buffered records are written in one Kafka transaction after the call or block has
-succeeded.
+A *block* is a ``with app.transaction()`` statement. The buffer is called a *stage*, and the context
+variable `current_stage` has the innermost one. The buffered records are written in one Kafka
+transaction after the call or block has succeeded.
 """
 
 from __future__ import annotations

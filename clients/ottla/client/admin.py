@@ -15,7 +15,6 @@ request and changes nothing. Some methods manage features that only Ottla has:
 - A *level* is a value of `metadata.version`.
 - The *archive* is the folder or bucket with the backups. A *restore point* is one consistent backup
   in the archive.
-- A *mirror link* copies topics from a *source* cluster into this cluster.
 - A *scrub* is a read of a broker's logs that finds damage on the disk.
 """
 

@@ -1,7 +1,7 @@
 """Writes the topics of Kafka's directories as a restore point, under Kafka's cluster id.
 
 A *restore point* is a backup from which an Ottla cluster can be restored. The objects are written
-in this order (layout.py): the data, the *manifest* that lists the data, the *head* that points to
+in this order (layout.py): the data, the manifest that lists the data, the *head* that points to
 the manifest, and the *member* object that registers the cluster. A conversion that fails therefore
 leaves only objects that nothing refers to. An *extent* is a range of one partition's batches inside
 an object of the archive.

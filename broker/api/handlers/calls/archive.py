@@ -1,8 +1,8 @@
 """Serves the admin calls for backups and restores (`ottla.protocol.calls.backup`).
 
-A *call* is an admin request that only Ottla has. The *archive* is the folder or bucket with the
-cluster's backups. A *restore point* is a state of the archive in which every transaction is whole
-or absent. `Work` runs a long function in slices, between which other tasks run.
+The *archive* is the folder or bucket with the cluster's backups. A *restore point* is a state of
+the archive in which every transaction is whole or absent. `Work` runs a long function in slices,
+between which other tasks run.
 
 The required rights depend only on names in the request, never on the metadata (SAFETY.md, rule 26).
 Reports name only the topics that the user may see.

@@ -1,7 +1,6 @@
 """Passes the calls of `ottla.protocol.calls.mirror` to the broker's mirror service.
 
-A *call* is an admin request that only Ottla has. The mirror service copies topics from other
-clusters, through one *link* for each source cluster.
+The mirror service copies topics from other clusters, through one link for each source cluster.
 """
 
 from __future__ import annotations

@@ -1,10 +1,9 @@
 """The broker's adapter for calls that arrive inside IncrementalAlterConfigs or DescribeConfigs.
 
-A *call* is an admin request that only Ottla has. It normally travels in the API OttlaCall. In the
-*old form*, it is disguised as a config request for a resource with a reserved name. Clients up to
-0.5.0 send this form, and so do later clients behind some proxies. `ottla.protocol.extensions` and
-`ottla.core.security.accounts` describe it. A new call needs nothing here, because `embedded_call`
-accepts every family.
+A call normally travels in the API OttlaCall. In the *old form*, it is disguised as a config request
+for a resource with a reserved name. Clients up to 0.5.0 send this form, and so do later clients
+behind some proxies. `ottla.protocol.extensions` and `ottla.core.security.accounts` describe it. A
+new call needs nothing here, because `embedded_call` accepts every family.
 """
 
 from __future__ import annotations

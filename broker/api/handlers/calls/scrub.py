@@ -1,9 +1,8 @@
 """The calls to this broker's scrubber (`ottla.protocol.calls.scrub`).
 
-A *call* is an admin request that only Ottla has. The *scrubber* reads all logs periodically to find
-damage, and one such read is a *pass*. A *damaged range* is a run of offsets that cannot be read.
-The repair service replaces it with a copy. To *give up* a range means to accept the loss of the
-records that have no copy.
+The *scrubber* reads all logs periodically to find damage, and one such read is a *pass*. A *damaged
+range* is a run of offsets that cannot be read. The repair service replaces it with a copy. To *give
+up* a range means to accept the loss of the records that have no copy.
 
 A status names only the topics that the user may see.
 """

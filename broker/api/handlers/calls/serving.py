@@ -1,8 +1,8 @@
 """Serves one call: checks its declared right, parses its arguments, and runs its handler.
 
-A *call* is an admin request that only Ottla has, with arguments and a result in JSON.
-`ottla.protocol.calls.table` declares each call, with the right on the cluster that it needs. `Work`
-runs a long function in slices, between which other tasks run.
+A call has arguments and a result in JSON. `ottla.protocol.calls.table` declares each call, with the
+right on the cluster that it needs. `Work` runs a long function in slices, between which other tasks
+run.
 """
 
 from __future__ import annotations

@@ -13,8 +13,7 @@ the *holder*, releases the partition but makes the next owner wait. It does so t
 4. The next owner continues at that bookmark. It also continues if the holder has left the group,
    because the coordinator then refuses the holder's commits.
 
-This file has the next owner's part. `Session` and `CommitBuffer` implement the holder's part. A
-*call* is one invocation of the user's handler.
+This file has the next owner's part. `Session` and `CommitBuffer` implement the holder's part.
 """
 
 from __future__ import annotations

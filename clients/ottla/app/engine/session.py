@@ -3,10 +3,9 @@
 A session does not recover. If it loses its partitions or cannot know what was committed, it ends,
 and everything that it has not committed is discarded.
 
-A *call* is one invocation of the user's handler. A *bookmark* is a partition's committed offset
-with its metadata. If a partition is revoked during a slow call, the session *holds* it: the
-bookmark tells the next owner to wait for that call (handover.py). The `on_…` methods receive the
-events of the consumer's thread (member.py).
+A *bookmark* is a partition's committed offset with its metadata. If a partition is revoked during a
+slow call, the session *holds* it: the bookmark tells the next owner to wait for that call
+(handover.py). The `on_…` methods receive the events of the consumer's thread (member.py).
 """
 
 from __future__ import annotations

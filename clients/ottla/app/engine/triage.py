@@ -1,10 +1,9 @@
 """Decides what follows a failed call, and which record tests whether an outage has ended.
 
-This module does no I/O and reads no clock. A *call* is one invocation of the user's handler, and a
-*run* is a list of records for one worker. An *outage* is a period in which a service that the
-handler uses seems to be down, so that the handler's circuit breaker is open (outages.py). A call
-during an outage is a *probe*. A *dead letter* is a record that is given up and written to a
-separate topic.
+This module does no I/O and reads no clock. A *run* is a list of records for one worker. An *outage*
+is a period in which a service that the handler uses seems to be down, so that the handler's circuit
+breaker is open (outages.py). A call during an outage is a *probe*. A *dead letter* is a record that
+is given up and written to a separate topic.
 
 If a record's last attempt fails, either the record or an outage may be the cause. So the record is
 *held* for a while, and later records with its key wait, until other calls show whether the service

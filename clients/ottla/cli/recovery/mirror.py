@@ -1,8 +1,7 @@
 """`ottla mirror`: copy another cluster's topics with the same offsets, and take over from it.
 
-A *link* is the named connection through which this cluster copies one *source* cluster. The copied
-topics are read-only until they are *promoted* (see mirror_switch.py). If a topic cannot be copied
-any further, its state is *stopped* until an operator resumes it.
+A link's copies are read-only until they are *promoted* (see mirror_switch.py). If a topic cannot be
+copied any further, its state is *stopped* until an operator resumes it.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """The options of `ottla mirror` that describe the source cluster.
 
-A mirror *link* copies topics from the *source* into the *target*, which is the cluster that the
+A mirror link copies topics from the *source* into the *target*, which is the cluster that the
 command connects to. Only the options that begin with `--from` describe the source. The ordinary
 connection options, their environment variables and the cluster of `ottla up` describe the target.
 They are never used here, because the target's credentials must not be sent to the source.

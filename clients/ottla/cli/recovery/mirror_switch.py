@@ -1,7 +1,6 @@
 """`ottla mirror promote`, `failover` and `reverse`: choose the cluster that accepts writes.
 
-A mirror *link* copies topics from a *source* cluster into this one. The *copies* are read-only
-until a *switch* opens them for writes:
+A mirror link's *copies* are read-only until a *switch* opens them for writes:
 
 - `promote` opens them if the source's clients have stopped and every record has been copied.
 - `failover` opens them without the source. Records may be missing, and a transaction may be *torn*,

@@ -1,8 +1,7 @@
 """Prints the output of `ottla mirror`.
 
-A *link* is the connection through which this cluster copies a *source* cluster. A *promoted* topic
-accepts writes, and is not copied any more. Many of the printed texts come from the source and are
-not trusted, so they pass through `visible`, which escapes control characters.
+A *promoted* topic accepts writes, and is not copied any more. Many of the printed texts come from
+the source and are not trusted, so they pass through `visible`, which escapes control characters.
 """
 
 from __future__ import annotations

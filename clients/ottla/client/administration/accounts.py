@@ -2,7 +2,7 @@
 
 A *cut-off* ends a user's connections and rejects the user's logins until it is lifted. An *account*
 is a user's groups and cut-off state. Kafka has no requests for these features, so this module sends
-Ottla's own admin requests, the *calls* of `ottla.protocol.calls.user`.
+the calls of `ottla.protocol.calls.user`.
 """
 
 from __future__ import annotations

@@ -1,8 +1,7 @@
 """Sends the admin calls for backups and restores (`ottla.protocol.calls.backup`).
 
-A *call* is an admin request that only Ottla has. The *archive* is the folder or bucket with the
-backups, and a *restore point* is one consistent backup in it. The methods of `Admin` that use these
-functions document their arguments and results.
+The *archive* is the folder or bucket with the backups, and a *restore point* is one consistent
+backup in it. The methods of `Admin` that use these functions document their arguments and results.
 """
 
 from __future__ import annotations

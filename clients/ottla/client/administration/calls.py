@@ -1,4 +1,4 @@
-"""Sends a *call*, an admin request that only Ottla has (`ottla.protocol.calls.table`).
+"""Sends a call (`ottla.protocol.calls.table`).
 
 A call has two wire forms. The current form is the request OttlaCall. The *old form* wraps the call
 in one of Kafka's config requests (old_form.py).

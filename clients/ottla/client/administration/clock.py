@@ -1,8 +1,7 @@
 """Sends the call with which an operator confirms a jump of the controller's clock.
 
 If the controller's clock jumps ahead, retention and expiry do not follow at once, because a wrong
-clock would delete records. The *call*, an admin request that only Ottla has, declares the new time
-correct.
+clock would delete records. The call declares the new time correct.
 """
 
 from __future__ import annotations

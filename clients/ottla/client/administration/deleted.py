@@ -1,7 +1,6 @@
 """Lists the deleted topics that can still be undeleted.
 
-Unlike Kafka, Ottla keeps a deleted topic for a while. The list comes from a *call*, an admin
-request that only Ottla has.
+Unlike Kafka, Ottla keeps a deleted topic for a while. The list comes from a call.
 """
 
 from __future__ import annotations

@@ -1,9 +1,8 @@
 """Sends the admin calls for mirror links, and compares mirrored topics with their source.
 
-A *mirror link* copies topics from a *source* cluster into the connected cluster. A *call* is an
-admin request that only Ottla has (`ottla.protocol.calls.mirror`). A *switch* makes the copies
-writable: by a promotion if they equal the source, or by a failover without the source. A *reversal*
-then lets the former source copy from the promoted cluster.
+`ottla.protocol.calls.mirror` defines the calls. A *switch* makes the copies writable: by a
+promotion if they equal the source, or by a failover without the source. A *reversal* then lets the
+former source copy from the promoted cluster.
 """
 
 from __future__ import annotations

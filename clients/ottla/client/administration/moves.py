@@ -2,9 +2,8 @@
 
 `ottla.protocol.calls.moves` defines the calls.
 
-A *call* is an admin request that only Ottla has. A *move* is a partition reassignment. A *goal* is
-a stored target for the placement of replicas, such as draining a broker, from which the controller
-derives moves.
+A *move* is a partition reassignment. A *goal* is a stored target for the placement of replicas,
+such as draining a broker, from which the controller derives moves.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Sends Ottla's own admin requests (*calls*) inside IncrementalAlterConfigs or DescribeConfigs.
+"""Sends Ottla's own calls inside IncrementalAlterConfigs or DescribeConfigs.
 
 This is the *old form* of a call (`ottla.protocol.extensions`), and the only form that brokers up to
 0.5.0 support. Those brokers report some conditions only in the text of an error message. This is

@@ -1,6 +1,6 @@
 """Sets and changes passwords so that the connections of the old password end.
 
-The requests are Ottla's own *calls* (`ottla.protocol.calls.user`). Apache Kafka, and a cluster
+The requests are Ottla's own calls (`ottla.protocol.calls.user`). Apache Kafka, and a cluster
 below `Level.PASSWORD_IDS`, receive Kafka's request instead, which leaves the connections open.
 """
 

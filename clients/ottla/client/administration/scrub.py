@@ -1,8 +1,7 @@
 """Starts, stops and inspects the scrubs of a cluster's brokers.
 
 A *scrub* is a read of a broker's logs that finds damage on the disk. Each broker has its own
-scrubber, so each *call* (an admin request that only Ottla has) goes to one broker.
-`ottla.protocol.calls.scrub` defines the calls.
+scrubber, so each call goes to one broker. `ottla.protocol.calls.scrub` defines the calls.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Reads the address, TLS and SASL from the properties file of a Java or librdkafka client.
 
-The result describes how a mirror *link* connects to the source cluster that it copies. Other
+The result describes how a mirror link connects to the source cluster that it copies. Other
 settings are ignored. No error message quotes a value: if a line break is missing in the file, any
 value can contain the password from the next line.
 """

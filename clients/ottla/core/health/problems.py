@@ -6,8 +6,8 @@ the metric `ottla_node_problem`. Each kind has an alert in deploy/prometheus/ale
 in tools/local/procedures.py.
 
 The *archive* is the store for backups and tiered topics. A *scrub* is a background read of stored
-data that verifies checksums. A *mirror link* copies topics from another cluster. Data is *set
-aside* if it is moved out of the log and kept for an operator, instead of being deleted.
+data that verifies checksums. Data is *set aside* if it is moved out of the log and kept for an
+operator, instead of being deleted.
 """
 
 from __future__ import annotations

@@ -1,7 +1,4 @@
-"""The arguments and results of the calls that report the sizes and the growth of logs and disks.
-
-A *call* is an admin request that only Ottla has.
-"""
+"""The arguments and results of the calls that report the sizes and the growth of logs and disks."""
 
 from __future__ import annotations
 

@@ -1,8 +1,7 @@
 """The arguments and results of the calls for a cluster's archive.
 
-A *call* is an admin request that only Ottla has. The *archive* is the folder or bucket with the
-backups. A *manifest* lists the archive's records at one moment, and its *generation* is its
-sequence number. A *restore point* is a manifest in which every transaction is whole or absent.
+The *archive* is the folder or bucket with the backups. A manifest's *generation* is its sequence
+number. A *restore point* is a manifest in which every transaction is whole or absent.
 
 To *retire* a cluster is to delete its restore points. Retention is suspended in a restored topic
 until an operator *releases* the topic.

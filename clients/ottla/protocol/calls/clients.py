@@ -1,7 +1,6 @@
 """The result of the call that reports a broker's busiest clients, and its sum over all brokers.
 
-A *call* is an admin request that only Ottla has. Each broker reports the rates of its last 10 to 20
-seconds, so one call is enough.
+Each broker reports the rates of its last 10 to 20 seconds, so one call is enough.
 """
 
 from __future__ import annotations

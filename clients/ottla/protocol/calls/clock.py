@@ -1,8 +1,7 @@
 """The result of the call that confirms a jump of the cluster's time.
 
 If the controller's clock jumps ahead, retention and expiry do not follow at once, because a wrong
-clock would delete records. An operator accepts the new time with this *call*, an admin request that
-only Ottla has.
+clock would delete records. An operator accepts the new time with this call.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """The arguments and results of the calls that look up hidden resources, the schema registry's
 address, the gaps of logs, and deleted topics.
 
-A *call* is an admin request that only Ottla has. A resource is *hidden* if Kafka's lists omit it
-because the user's ACLs (*rights*) do not allow describing it.
+A resource is *hidden* if Kafka's lists omit it because the user's ACLs (*rights*) do not allow
+describing it.
 """
 
 from __future__ import annotations

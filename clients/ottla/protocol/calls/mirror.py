@@ -1,6 +1,6 @@
 """The arguments and results of the calls (Ottla's own admin requests) for mirror links.
 
-A *link* copies topics, group offsets, ACLs (*rights*), schemas and settings from a *source*
+A link copies topics, group offsets, ACLs (*rights*), schemas and settings from a *source*
 cluster. The cluster that has the link is the *target*, and its mirrored topics are read-only
 *copies*. A *switch* makes the copies writable, by a promotion or a failover (mirror_switch.py). A
 *remedy* is a sentence that tells the operator what to do.

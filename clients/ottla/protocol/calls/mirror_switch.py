@@ -1,6 +1,6 @@
 """The arguments and results of promoting, failing over and reversing a mirror link.
 
-A *link* copies topics from a *source* cluster into read-only topics of a target cluster, which the
+A link copies topics from a *source* cluster into read-only topics of a target cluster, which the
 comments below call "here". A *promotion* makes the copies writable once they equal the source. A
 *failover* does so without the source, and may lose records. A *reversal* then lets the former
 source copy from the promoted cluster. All three are *switches*.

@@ -1,6 +1,6 @@
 """The calls that set placement goals and move replicas, with their arguments and results.
 
-A *call* is an admin request that only Ottla has. All calls but HOLDINGS need metadata.version 29.
+All calls but HOLDINGS need metadata.version 29.
 
 A *move* is a partition reassignment. A *goal* is a stored target for the placement of replicas,
 from which the controller derives moves. A log folder is *set aside* if a broker has renamed it out

@@ -4,7 +4,7 @@ The *scrubber* reads a broker's logs to find damage on the disk. A *pass* is one
 directory, either scheduled or requested by an operator. To *give up* a damaged range is to accept
 the loss of its records.
 
-A *call* is an admin request that only Ottla has. It concerns only the broker that receives it.
+A call concerns only the broker that receives it.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The table of *calls*, the admin requests that only Ottla has.
+"""The table of Ottla's own calls.
 
 Each entry has the call's name (``/FAMILY/ACTION``), the types of its arguments and its result, the
 ACL operation that it needs on the cluster, and whether it changes anything. `call.Call` describes

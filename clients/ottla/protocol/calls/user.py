@@ -1,7 +1,7 @@
 """The arguments and results of the calls for groups of users, cut-offs, passwords and removals.
 
-A *call* is an admin request that only Ottla has. A *cut-off* ends a user's connections and
-sessions, and rejects the user's logins until it is lifted.
+A *cut-off* ends a user's connections and sessions, and rejects the user's logins until it is
+lifted.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The reserved names with which Ottla's own admin requests (*calls*) travel in Kafka's requests.
+"""The reserved names with which Ottla's own calls travel in Kafka's requests.
 
 This *old form* of a call is used with releases up to 0.5.0, and with proxies that reject the
 request OttlaCall. The module has the names for all families of calls, not only for the archive.

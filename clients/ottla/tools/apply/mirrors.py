@@ -1,7 +1,7 @@
 """Removes from the declaration of `ottla apply` whatever a mirror link manages. This module does no
 I/O.
 
-A *declaration* is the parsed file that describes the wanted state of a cluster. A *mirror link*
+A *declaration* is the parsed file that describes the wanted state of a cluster. A mirror link
 copies topics, their settings, and possibly schemas and ACLs from a source cluster into this
 cluster. `ottla apply` leaves those to the link, so the same file can be applied to both clusters.
 """
