@@ -84,7 +84,7 @@ def test_a_new_user_reads_differently_from_a_new_password(cluster, page, admin):
     wait_until(lambda: len(search(page, "nina")) == 2)
     assert search(page, "nina") == [
         f"User:{cluster.security.user} changed the password of user nina.",
-        f"User:{cluster.security.user} added user nina.",
+        f"User:{cluster.security.user} created user nina.",
     ]
 
 

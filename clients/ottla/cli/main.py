@@ -45,6 +45,7 @@ _COMMANDS = {
     "backup": ("ottla.cli.recovery.backup", "Backup and mirroring"),
     "restore": ("ottla.cli.recovery.restore", "Backup and mirroring"),
     "mirror": ("ottla.cli.recovery.mirror", "Backup and mirroring"),
+    "audit": ("ottla.cli.security.audit", "Cluster administration"),
     "config": ("ottla.cli.resources.config", "Cluster administration"),
     "quota": ("ottla.cli.security.quota", "Cluster administration"),
     "user": ("ottla.cli.security.user", "Cluster administration"),
