@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Final
 from broker.archive.manifests.retiring import retired_history_ids
 from broker.archive.membership import list_pins
 from controller.metadata.state import INTERNAL_TOPICS
+from ottla.core.identifiers import AUDIT_TOPIC
 from ottla.core.text.units import time_text
 from ottla.protocol.calls.backup import BackupStatus, RestorePoint
 from storage.archive.manifests import cluster_ids
@@ -123,7 +124,8 @@ def backup_status(
     # A point with `lacks` is partial: some of its partitions are incomplete.
     complete = [point for point in manifest.points if not point.lacks]
     oldest_and_latest = describe_points(cluster_id, [*complete[:1], *complete[-1:]])
-    topics = [topic for topic in paced(manifest.topics) if topic.name not in INTERNAL_TOPICS]
+    internal_topics = {*INTERNAL_TOPICS, AUDIT_TOPIC}
+    topics = [topic for topic in paced(manifest.topics) if topic.name not in internal_topics]
     return BackupStatus(
         url=archive.store.url,
         cluster_id=cluster_id,

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final
 from broker.control.requests import NewTopic
 from ottla.core.dead_letter_topics import automatic_topic_settings
 from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.core.identifiers import topic_name_fault
+from ottla.core.identifiers import collides_with_audit_topic, topic_name_fault
 from ottla.core.rate_limited_log import RateLimitedLogger
 
 if TYPE_CHECKING:
@@ -106,6 +106,8 @@ class AutoTopicCreator:
             name = topic.name
             if topic_name_fault(name) is not None:
                 errors[name] = ProtocolError(ErrorCode.INVALID_TOPIC_EXCEPTION)
+            elif collides_with_audit_topic(name):  # the audit log creates its topic itself
+                errors[name] = ProtocolError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
             elif name in reserved:
                 errors[name] = reserved_topic_name_error()
             elif name in mirrored:

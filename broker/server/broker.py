@@ -14,10 +14,14 @@ from __future__ import annotations
 
 import asyncio
 import random
+from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING
 
+from broker.api.audit.audit_queue import AuditQueue
+from broker.api.audit.history import ChangeHistory
+from broker.api.audit.topic import AuditTopic
 from broker.api.discovery.departures import DepartedBrokerTracker
 from broker.api.discovery.peer_check import (
     CONNECT_WAIT_MS_MAX,
@@ -70,12 +74,13 @@ from broker.shares.state.client import ShareStateClient
 from broker.shares.state.share_coordinator import ShareCoordinator
 from broker.tls.certificates import ReloadingPemValue
 from controller.active.fencing import make_refusal_probe
+from controller.metadata.rules import finalized_level
 from controller.metadata.state import Endpoint
 from controller.partitions.cordons import cordon_setting
 from ottla.core.clock import Clock
 from ottla.core.configs.broker_configs import cordoned_paths
 from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.core.identifiers import random_uuid
+from ottla.core.identifiers import AUDIT_TOPIC, random_uuid
 from ottla.core.security.authorization import AccessRules
 from ottla.core.system.operating_system import elapsed_ms
 from storage.compaction.compactor import Compactor
@@ -334,8 +339,9 @@ class Broker:
         clock: Clock,
         tls: ReloadingPemValue[NodeTls],
     ) -> None:
-        """Create the audit log if a file or a topic is configured for it, and the link that carries
-        its entries.
+        """Create the audit log unless it is off, and the link that carries its entries.
+
+        With the default settings, `history` is set in place of `audit`.
         """
         node_id, cluster_id = settings.node_id, settings.cluster_id
         self._audit_links = BrokerLinks(
@@ -343,8 +349,6 @@ class Broker:
         )
         topic = None
         if settings.audit.topic is not None:
-            from broker.api.audit.topic import AuditTopic
-
             topic = AuditTopic(
                 settings.audit.topic,
                 self.client.default_replication_factor,
@@ -356,12 +360,24 @@ class Broker:
                 self._audit_links,
             )
         self.audit: Audit | None = None
-        if topic is not None or settings.audit.file is not None:
+        self.history: ChangeHistory | None = None
+        if topic is not None and settings.audit.records_only_changes(settings.given):
+            self.history = ChangeHistory(
+                topic.write, lambda: finalized_level(cache.state), clock, node_id
+            )
+        elif topic is not None or settings.audit.file is not None:
             from broker.api.audit.audit import open_audit
 
             self.audit = open_audit(settings.audit, clock, node_id, topic)
         serve = _refuse_audit_entries if topic is None else topic.serve
         self.link_services += (InterBrokerCallService("AuditEntries", node_id, cluster_id, serve),)
+
+    @property
+    def audit_queues(self) -> Sequence[AuditQueue]:
+        """The queues of the audit log, one for each destination."""
+        if self.history is not None:
+            return (self.history.queue,)
+        return () if self.audit is None else self.audit.queues
 
     def _create_leadership_confirmation(
         self, settings: NodeSettings, cache: MetadataCache, tls: ReloadingPemValue[NodeTls]
@@ -520,7 +536,9 @@ class Broker:
 
         def is_wanted() -> bool:
             topics = cache.state.topics.values()
-            return self.client.unfenced.is_set() and any(not topic.internal for topic in topics)
+            return self.client.unfenced.is_set() and any(
+                not topic.internal and topic.name != AUDIT_TOPIC for topic in topics
+            )
 
         unsubscribe = cache.subscribe(lambda _delta: producer_ids.wake())
         try:

@@ -68,7 +68,7 @@ from controller.partitions.elections import (
 from ottla.core.configs.config_spec import shown
 from ottla.core.configs.topic_configs import DELETION_PROTECTION, is_tiered
 from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.core.identifiers import Uuid, uuid_text
+from ottla.core.identifiers import AUDIT_TOPIC, Uuid, uuid_text
 from ottla.core.levels import Level
 from ottla.core.security.scram import ScramMechanism
 from ottla.protocol.extensions.deleted_topics import parse_deleted_name
@@ -394,7 +394,9 @@ def foreign_deletion_error() -> ProtocolError:
 
 def _check_name_available(state: ClusterState, deleted: DeletedTopic, name: str) -> None:
     """Raise ProtocolError if the deleted topic cannot return under `name`."""
-    if name != deleted.name and not INTERNAL_TOPICS.isdisjoint((name, deleted.name)):
+    is_audit_topic = name == AUDIT_TOPIC and finalized_level(state) >= Level.AUDIT_TOPIC
+    is_internal = is_audit_topic or not INTERNAL_TOPICS.isdisjoint((name, deleted.name))
+    if name != deleted.name and is_internal:
         raise ProtocolError(
             ErrorCode.INVALID_TOPIC_EXCEPTION,
             "an undeletion can neither give nor change the name of an internal topic",

@@ -206,6 +206,7 @@ class Nodes:
     def _common_settings(self, cluster_id, node):
         controllers = [one.address("internal") for one in self._controllers[cluster_id]]
         settings = {
+            "audit.log.topic": "",  # Kafka's tests count topics
             "cluster.id": cluster_id,
             "node.id": str(node.node_id),
             "internal.listener": node.address("internal"),

@@ -31,6 +31,13 @@ class MixedCluster(Cluster):
         self.programs = dict.fromkeys(range(1, NODES + 1), program)
         self._servers: list[subprocess.Popen[bytes]] = []
 
+    def _with_test_defaults(
+        self, settings: Mapping[str, SettingValue]
+    ) -> Mapping[str, SettingValue]:
+        """Leave the audit topic at its default, since 0.9.0 refuses an empty name."""
+        values = super()._with_test_defaults(settings)
+        return {name: value for name, value in values.items() if name != "audit.log.topic" or value}
+
     def upgrade(self, node_id: int) -> None:
         """Restart a node with the program of this checkout."""
         self.programs[node_id] = PRESENT

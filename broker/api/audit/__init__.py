@@ -1,6 +1,7 @@
 """The audit log: one JSON line for each refusal, and for each change that a client makes.
 
 audit.py           creates entries from the results of handlers, and from the refusals of dispatch
+history.py         the default audit log, which records only changes
 changes.py         the table of APIs that change something, and what one change is called
 partitions.py      splits a change by the results of its partitions
 refusals.py        which resources a response refuses

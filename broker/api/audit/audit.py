@@ -108,16 +108,6 @@ class Audit:
         self._audits_logins = logins
         self._audits_http_reads = http_reads
 
-    async def run(self) -> None:
-        """Write entries until cancelled."""
-        async with asyncio.TaskGroup() as group:
-            for queue in self.queues:
-                group.create_task(queue.run())
-
-    async def flush(self) -> None:
-        """Wait a limited time until all entries are written."""
-        await asyncio.gather(*(queue.flush() for queue in self.queues))
-
     def _add_entry(self, entry: AuditEntry) -> None:
         for queue in self.queues:
             queue.note(entry)

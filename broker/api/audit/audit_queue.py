@@ -87,6 +87,8 @@ FAILURE_REPORTED_AFTER_MS: Final = 60_000
 """If writes fail for this long, the node reports a problem, which `ottla doctor` prints."""
 LOSS_REPORT_DURATION_MS: Final = 3_600_000
 """How long the node reports a problem after entries were lost."""
+LOSS_API_NAME: Final = "AUDIT_LOG"
+"""The `api` of the entry that reports lost entries."""
 
 LineWriter = Callable[[Sequence[bytes]], Awaitable[int]]
 """A function that writes the first lines and returns how many it wrote. It raises OSError or
@@ -100,10 +102,21 @@ class AuditQueue:
     The line of a change is written at once, unless it continues a series (`EventSeries`). Refusals
     and failures are counted for a second (`RepeatCounter`). Lines that cannot be written wait, up
     to `UNWRITTEN_BYTES_MAX`. Further entries are lost: a metric counts them, and a log line says
-    how many there were.
+    how many there were. With `records_losses`, so does an entry, once lines can be written again.
     """
 
-    def __init__(self, name: str, write: LineWriter, clock: Clock, node_id: int) -> None:
+    def __init__(
+        self,
+        name: str,
+        write: LineWriter,
+        clock: Clock,
+        node_id: int,
+        *,
+        records_losses: bool = False,
+    ) -> None:
+        self._records_losses = records_losses
+        # The value of `lost` at the last entry about lost entries.
+        self._recorded_lost = 0
         self._name = name
         self._write = write
         self._clock = clock
@@ -243,7 +256,30 @@ class AuditQueue:
                 self.written += count
                 for _ in range(count):
                     self._waiting_bytes -= len(self._lines.popleft())
+                self._record_loss()
             self._report_loss()
+
+    def _record_loss(self) -> None:
+        """Queue an entry with the number of lost entries. It may exceed the queue's limit, since
+        it must not be lost itself.
+        """
+        if not self._records_losses or self.lost == self._recorded_lost:
+            return
+        entry = AuditEntry(
+            principal=f"Broker:{self._node_id}",
+            client_id=None,
+            host="",
+            listener="",
+            api=LOSS_API_NAME,
+            operation=None,
+            resource_type=None,
+            resource_name=None,
+            change={"lost_entries": self.lost - self._recorded_lost},
+        )
+        self._recorded_lost = self.lost
+        line = entry.line(self._clock.timestamp_ms(), self._node_id)
+        self._lines.append(line)
+        self._waiting_bytes += len(line)
 
     def _report_loss(self) -> None:
         """Log how many entries were lost, once they can be written again."""

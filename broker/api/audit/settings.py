@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from collections.abc import Container
+from dataclasses import dataclass, replace
 
 from controller.metadata.state import INTERNAL_TOPICS
-from ottla.core.identifiers import topic_name_fault
+from ottla.core.identifiers import AUDIT_TOPIC, topic_name_fault
 from storage.process.setting_fields import setting
 
 
@@ -36,9 +37,10 @@ class AuditSettings:
     )
     topic: str | None = setting(
         "audit.log.topic",
-        None,
-        "The topic for the audit log. Brokers create it when they need it. Without a value: no "
-        "topic.",
+        AUDIT_TOPIC,
+        "The topic for the audit log. Brokers create it when they need it. Empty: no topic. The "
+        "default applies from metadata.version 33 on, unless audit.log.file is set, and has only "
+        "changes. A topic that is set here also has refusals.",
     )
     logins: bool = setting(
         "audit.log.logins",
@@ -51,6 +53,20 @@ class AuditSettings:
         "Also write to the audit log what users read in the console and the HTTP API.",
         needs="http.listener",
     )
+
+    def in_effect(self, given: Container[str]) -> AuditSettings:
+        """Return these settings with None as the topic if no topic is written.
+
+        `given` has the names of the settings that were set explicitly.
+        """
+        has_default_topic = self.topic == AUDIT_TOPIC and "audit.log.topic" not in given
+        has_only_file = self.file is not None and has_default_topic
+        return replace(self, topic=None) if has_only_file or self.topic == "" else self
+
+    def records_only_changes(self, given: Container[str]) -> bool:
+        """Return whether the default audit log applies (history.py)."""
+        asks_for_more = "audit.log.topic" in given or self.logins or self.http_reads
+        return self.topic == AUDIT_TOPIC and self.file is None and not asks_for_more
 
     def fault(self) -> str | None:
         """Return why these settings cannot be used, in one sentence, or None if they can."""

@@ -12,6 +12,7 @@ from controller.metadata.state import TopicMetadata
 from controller.partitions.cordons import cordoned_brokers
 from controller.partitions.demotion import drained_brokers
 from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.identifiers import AUDIT_TOPIC
 from ottla.record.build import build_batch
 
 if TYPE_CHECKING:
@@ -47,6 +48,15 @@ AUDIT_TOPIC_CONFIGS: Final[Mapping[str, str]] = {
     "retention.bytes": str(1024**3),
 }
 """The settings of a new audit topic. retention.bytes applies to each partition."""
+DEFAULT_TOPIC_CONFIGS: Final[Mapping[str, str]] = {
+    **AUDIT_TOPIC_CONFIGS,
+    "retention.bytes": str(64 * 1024**2),
+    "segment.bytes": str(8 * 1024**2),
+    "max.message.bytes": str(1024**2),
+}
+"""The settings of a new `__ottla_audit`. Retention deletes only whole segments, so they are small.
+A low default of the cluster for max.message.bytes must not refuse a batch forever.
+"""
 
 
 class AuditTopic:
@@ -61,6 +71,9 @@ class AuditTopic:
     sends its entries to that leader. If `metadata.version` is below 27, the entries instead wait in
     memory (audit_queue.py) until this broker leads again. An entry is written twice if its
     partition loses its leader before all in-sync replicas have it.
+
+    `__ottla_audit` differs: all brokers share one partition, which the controller places. Its size
+    therefore does not grow with the cluster, and a broker that is added gets no replica by itself.
 
     `replica_count` is called if the topic has to be created.
     """
@@ -136,7 +149,9 @@ class AuditTopic:
             own_partition = next(
                 (info for info in partitions if info.replicas[0] == self._node_id), None
             )
-            if own_partition is None and self._node_id in self._drained_or_cordoned():
+            if own_partition is None and (
+                self._name == AUDIT_TOPIC or self._node_id in self._drained_or_cordoned()
+            ):
                 # This broker may not add a partition. Use an existing one, preferably with a
                 # leader.
                 own_partition = min(
@@ -160,12 +175,9 @@ class AuditTopic:
     async def _add_partition(self, topic: TopicMetadata | None) -> None:
         """Add a partition whose preferred leader is this broker. Create the topic if it is None."""
         if topic is None:
-            new_topic = NewTopic(
-                self._name,
-                assignments={0: self._choose_replicas(self._replica_count())},
-                configs=AUDIT_TOPIC_CONFIGS,
+            results = await self._controller.create_topics(
+                [self._new_topic()], timeout_ms=_TIMEOUT_MS
             )
-            results = await self._controller.create_topics([new_topic], timeout_ms=_TIMEOUT_MS)
         elif len(topic.partitions) < PARTITIONS_MAX:
             replicas = self._choose_replicas(len(topic.partitions[0].target_replicas))
             new_partitions = NewPartitions(self._name, len(topic.partitions) + 1, [replicas])
@@ -177,6 +189,13 @@ class AuditTopic:
         for result in results:
             if result.code and result.code not in _CONCURRENT_CREATION_CODES:
                 raise ProtocolError(result.code, result.message)
+
+    def _new_topic(self) -> NewTopic:
+        count = self._replica_count()
+        if self._name == AUDIT_TOPIC:
+            return NewTopic(self._name, 1, count, configs=DEFAULT_TOPIC_CONFIGS)
+        assignments = {0: self._choose_replicas(count)}
+        return NewTopic(self._name, assignments=assignments, configs=AUDIT_TOPIC_CONFIGS)
 
     def _choose_replicas(self, count: int) -> list[int]:
         """Return this broker and the next brokers by id as replicas, so that brokers share the

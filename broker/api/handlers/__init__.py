@@ -12,6 +12,8 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from functools import partial
+from importlib import import_module
 from typing import Final
 
 from broker.api.handlers import (
@@ -148,6 +150,10 @@ async def preload_handlers() -> None:
         await compute_in_thread(all_kinds)
     except Exception:
         logger.exception("cannot load the rare kinds of groups")
+    try:
+        await compute_in_thread(partial(import_module, "broker.api.audit.audit"))
+    except Exception:
+        logger.exception("cannot load the audit log")
 
 
 def load_all_handlers() -> tuple[HandlerSpec, ...]:

@@ -29,6 +29,7 @@ from controller.decisions.bounds import check_item_count
 from ottla.core.configs.topic_configs import TOPIC_CONFIGS
 from ottla.core.dead_letter_topics import with_letter_retention
 from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.identifiers import AUDIT_TOPIC, collides_with_audit_topic
 from ottla.protocol.api import ApiKey
 from ottla.protocol.extensions.deleted_topics import UNDELETE
 from ottla.protocol.messages.create_topics_request import CreatableTopic, CreateTopicsRequest
@@ -129,6 +130,14 @@ def _new_topic(topic: CreatableTopic) -> NewTopic:
         raise ProtocolError(
             ErrorCode.INVALID_REQUEST,
             f"{_RESERVED_TOPIC} is reserved for the log of Kafka's controllers",
+        )
+    is_audit_undeletion = topic.name == AUDIT_TOPIC and any(
+        config.name == UNDELETE for config in paced(topic.configs)
+    )
+    if collides_with_audit_topic(topic.name) and not is_audit_undeletion:
+        raise ProtocolError(
+            ErrorCode.INVALID_REQUEST,
+            f"{AUDIT_TOPIC} is reserved for the audit log: brokers create it at the first change",
         )
     assignments = None
     if topic.assignments:

@@ -20,7 +20,7 @@ from broker.api.handlers.spec import HandlerSpec, RequestContext
 from broker.api.security.access import Operation, RequiredAccess, ResourceType
 from broker.api.security.permissions import PermissionChecker
 from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.core.identifiers import topic_name_fault
+from ottla.core.identifiers import AUDIT_TOPIC, topic_name_fault
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.describe_topic_partitions_request import (
     DescribeTopicPartitionsRequest,
@@ -135,7 +135,7 @@ def _topic_entry(
     return DescribeTopicPartitionsResponseTopic(
         name=topic.name,
         topic_id=topic.topic_id,
-        is_internal=topic.internal,
+        is_internal=topic.internal or topic.name == AUDIT_TOPIC,
         partitions=partitions,
     )
 

@@ -64,7 +64,7 @@ from broker.control.topic_creation import CONCURRENT_CREATIONS_MAX
 from controller.metadata.state import INTERNAL_TOPICS
 from controller.metadata.topic_policy import replication_factor_min
 from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.core.identifiers import NIL_UUID, Uuid, topic_name_fault
+from ottla.core.identifiers import AUDIT_TOPIC, NIL_UUID, Uuid, topic_name_fault
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.metadata_request import MetadataRequest, MetadataRequestTopic
 from ottla.protocol.messages.metadata_response import (
@@ -588,7 +588,7 @@ def _topic_entry(
     return MetadataResponseTopic(
         name=topic.name,
         topic_id=topic.topic_id,
-        is_internal=topic.internal,
+        is_internal=topic.internal or topic.name == AUDIT_TOPIC,
         partitions=[partition_entry(p, live, dead, version) for p in paced(topic.partitions)],
     )
 

@@ -36,6 +36,7 @@ from broker.api.security.permissions import PermissionChecker
 from broker.api.security.session import Session, client_log_label
 from broker.coordinators.transactions.admission import BatchProducerInfo
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError, RecordsRefused
+from ottla.core.identifiers import AUDIT_TOPIC
 from ottla.protocol.api import ApiKey
 from ottla.protocol.message import Buffer
 from ottla.protocol.messages.produce_response import (
@@ -288,10 +289,10 @@ class PendingProduce:
     ) -> PreparedBatch | None:
         """Check a client's batch against the rules that `Partition.append` does not check."""
         services, log = self._services, partition.log
-        if partition.internal:
+        if partition.internal or partition.topic == AUDIT_TOPIC:
             raise ProtocolError(
                 ErrorCode.INVALID_TOPIC_EXCEPTION,
-                "this topic is internal; only the cluster's coordinators write to it",
+                "this topic is internal; only the brokers write to it",
             )
         if services.metadata.state.mirrored_topics:
             services.metadata.state.check_not_mirrored(partition.topic_id)

@@ -19,6 +19,7 @@ from broker.archive.notes import join_names
 from broker.archive.points.point_choice import time_text
 from controller.metadata.state import INTERNAL_TOPICS
 from ottla.core.errors import DecodeError
+from ottla.core.identifiers import AUDIT_TOPIC
 from ottla.record.batch import HEADER_SIZE, iter_headers
 from storage.archive.manifests import (
     latest_manifest,
@@ -95,7 +96,8 @@ async def _read_all_topics(store: Store, latest: Manifest) -> list[Topic]:
             for topic in (await read_message(store, Manifest, point.manifest_key)).topics:
                 if topic.is_backed_up and topic.topic_id not in topics:
                     topics.setdefault(topic.topic_id, Topic()).CopyFrom(topic)
-    return [topic for topic in topics.values() if topic.name not in INTERNAL_TOPICS]
+    internal_topics = {*INTERNAL_TOPICS, AUDIT_TOPIC}
+    return [topic for topic in topics.values() if topic.name not in internal_topics]
 
 
 class _BatchContent(NamedTuple):

@@ -74,7 +74,7 @@ from ottla.core.configs.config_spec import shown
 from ottla.core.configs.topic_configs import topic_defaults
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.health.problems import NAMES_MAX, Problem
-from ottla.core.identifiers import Uuid, random_uuid, topic_name_fault
+from ottla.core.identifiers import AUDIT_TOPIC, Uuid, random_uuid, topic_name_fault
 from ottla.core.security.acls import Acl
 from ottla.core.security.authorization import AccessRules
 from ottla.protocol.calls.backup import PlannedTopic, RestorePlan, RestoreRequest, TopicProgress
@@ -314,7 +314,7 @@ class Restorer:
                 continue  # outcomes.py restores this topic
             if not topic.is_backed_up:
                 continue
-            if topic.name == self._host.audit_topic:
+            if self._is_audit_topic(topic.name):
                 notes.add(
                     "The audit topic is left out; restore it with --topic {} --as.", topic.name
                 )
@@ -322,10 +322,8 @@ class Restorer:
                 selected[topic.name] = topic
         conflicts = []
         for existing in paced(state.topics.values()):
-            if (
-                _is_restored_from(state, existing.name, source)
-                or existing.name == self._host.audit_topic
-            ):
+            is_restored = _is_restored_from(state, existing.name, source)
+            if is_restored or self._is_audit_topic(existing.name):
                 continue
             if existing.topic_id in state.restores:
                 conflicts.append(existing.name)
@@ -339,6 +337,9 @@ class Restorer:
         if conflicts:
             raise _not_empty_error("topics", conflicts)
         return selected
+
+    def _is_audit_topic(self, name: str) -> bool:
+        return name in (AUDIT_TOPIC, self._host.audit_topic)
 
     async def _check_empty(self, topics: Sequence[TopicMetadata]) -> None:
         """Raise unless it is certain that none of the topics ever had a record."""
@@ -357,8 +358,7 @@ class Restorer:
         """Raise INVALID_REQUEST if a group in this cluster has committed offsets."""
         state = self._metadata.state
         if all(
-            topic.internal or topic.name == self._host.audit_topic
-            for topic in state.topics.values()
+            topic.internal or self._is_audit_topic(topic.name) for topic in state.topics.values()
         ):
             return  # no topic exists in which a group could have an offset
         broker_ids = [broker.broker_id for broker in state.brokers.values() if not broker.fenced]
@@ -660,6 +660,8 @@ def _check_request(request: RestoreRequest) -> None:
         fault = "a new name needs the topic that receives it"
     elif name in INTERNAL_TOPICS:
         fault = f"{name} is restored only with its whole cluster, or under another name"
+    elif name == AUDIT_TOPIC:
+        fault = f"only brokers write {name}: restore it under another name with --as"
     elif name is not None:
         fault = topic_name_fault(name)
     if fault is not None:

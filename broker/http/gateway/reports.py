@@ -26,6 +26,7 @@ from broker.server.broker import Broker
 from broker.shares.lag import share_positions
 from ottla.core.health.gaps import count_offsets
 from ottla.core.health.problems import encode_problems
+from ottla.core.identifiers import AUDIT_TOPIC
 from ottla.protocol.api import ApiKey
 from storage.process.slicing import Work, pause
 
@@ -105,7 +106,7 @@ async def build_broker_stats_report(
             report.produce_total_ns = durations.total_ns
     for topic_id, traffic in [*broker.replicas.traffic.items()]:
         topic = state.topics.get(topic_id)
-        if topic is not None and not topic.internal:
+        if topic is not None and not topic.internal and topic.name != AUDIT_TOPIC:
             report.records_in += traffic.records_in
             report.records_out += traffic.records_out
             report.bytes_in += traffic.bytes_in

@@ -69,7 +69,7 @@ def broker_families(
         0 if cluster_clock is None else cluster_clock.offset_ms() / 1000,
     )
     yield from network_families(server, broker.quotas)
-    yield from audit_families(() if broker.audit is None else broker.audit.queues)
+    yield from audit_families(broker.audit_queues)
     yield from topic_families(
         broker.replicas, lambda: metadata.state, left_out, changes, timestamp_ms
     )

@@ -41,6 +41,7 @@ from ottla.core.addresses import Address
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.health.definitions import lagging_replicas
 from ottla.core.health.unseen import UncheckedPart, UncheckedReason
+from ottla.core.identifiers import AUDIT_TOPIC
 from ottla.core.text.units import time_text
 from ottla.tools.local.doctor import HIDDEN_TOPICS_LABEL, diagnose
 from storage.process.slicing import Work, for_each_in_slices, paced, pause, run_coroutine
@@ -106,7 +107,9 @@ class WebCallHandler:
                 raise Problem(409, error.message or "", error.code.name) from None
             raise
         finally:
-            if outcome is not None and (audit := self._gateway.broker.audit) is not None:
+            broker = self._gateway.broker
+            audit = broker.audit if broker.history is None else broker.history.audit
+            if outcome is not None and audit is not None:
                 for action in actions:
                     audit.note_registry_change(self._session, *action, error=outcome)
 
@@ -313,7 +316,8 @@ def _schema_records(response: SchemasResponse) -> messages.SchemaRecords:
 
 def _topic_row(topic: TopicMetadata) -> TopicRow:
     replicas = len(topic.partitions[0].target_replicas) if topic.partitions else 0
-    row = TopicRow(topic.name, topic.internal, len(topic.partitions), replicas, offline=0, behind=0)
+    is_internal = topic.internal or topic.name == AUDIT_TOPIC
+    row = TopicRow(topic.name, is_internal, len(topic.partitions), replicas, offline=0, behind=0)
     for partition in topic.partitions:
         if partition.leader_id is None:
             row.offline += 1

@@ -64,6 +64,7 @@ from ottla.client.errors import sentence
 from ottla.client.model import IsolationLevel, OffsetSpec, TopicDescription
 from ottla.core.errors import ErrorCode
 from ottla.core.health.problems import named
+from ottla.core.identifiers import AUDIT_TOPIC
 from ottla.core.text.typed_json import as_json, from_json
 from ottla.protocol.calls.mirror import Difference, LinkRequest
 from ottla.protocol.calls.mirror_switch import (
@@ -440,7 +441,7 @@ class Reversal:
         others = context.state.topic_ids.keys() - {*self._source_topics, *INTERNAL_TOPICS}
         local_only = [
             name
-            for name in sorted(others - {context.audit_topic})
+            for name in sorted(others - {AUDIT_TOPIC, context.audit_topic})
             if self._link.selects_topic(name) and not name.startswith(DIVERGED_TOPIC_PREFIX)
         ]
         note = (

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Final
 from controller.metadata.mirror_state import MirrorLink, MirrorState
 from controller.metadata.state import INTERNAL_TOPICS
 from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.identifiers import AUDIT_TOPIC
 
 if TYPE_CHECKING:
     from broker.mirror.context import MirrorContext
@@ -97,7 +98,7 @@ class LinkTopicScope:
         stored = state.mirror_links.get(link.name)
         if is_reversal and (stored is None or stored.generation != link.generation):
             adopted = {*state.topic_ids}
-        names = state.topic_ids.keys() - mirrored - {*INTERNAL_TOPICS}
+        names = state.topic_ids.keys() - mirrored - {*INTERNAL_TOPICS, AUDIT_TOPIC}
         others = sorted(name for name in names if not is_set_aside_name(name))
         system_topics = context.audit_topic, context.schemas_topic
         links = state.mirror_links.values()

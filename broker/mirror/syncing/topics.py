@@ -40,7 +40,7 @@ from ottla.core.configs.topic_configs import (
     topic_defaults,
 )
 from ottla.core.errors import ErrorCode
-from ottla.core.identifiers import NIL_UUID
+from ottla.core.identifiers import AUDIT_TOPIC, NIL_UUID
 from ottla.core.security.acls import Operation
 from ottla.protocol.api import ApiKey
 from ottla.protocol.calls.mirror import TOPICS
@@ -141,7 +141,7 @@ class TopicSyncPlan:
 
 def is_selected(context: MirrorContext, link: MirrorLink, topic: TopicDescription) -> bool:
     """Return whether the link mirrors this topic of the source."""
-    if topic.internal or topic.name in INTERNAL_TOPICS or topic.name == context.audit_topic:
+    if topic.internal or topic.name in (*INTERNAL_TOPICS, AUDIT_TOPIC, context.audit_topic):
         return False
     if topic.name == context.schemas_topic:
         return link.syncs_schemas and replace(link, topics=()).selects_topic(topic.name)

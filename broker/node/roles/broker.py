@@ -231,10 +231,9 @@ class BrokerRole:
         self._parts.start(group, broker.shares.run())
         self._parts.start(group, broker.topic_settings.run())
         self._parts.start(group, broker.remote_ends.run())
-        if broker.audit is not None:
-            self._parts.start(group, broker.audit.run())
-            for queue in broker.audit.queues:
-                self._parts.readiness.add_problem_source(queue.problems)
+        for queue in broker.audit_queues:
+            self._parts.start(group, queue.run())
+            self._parts.readiness.add_problem_source(queue.problems)
         if broker.archive is not None:
             self._parts.start(group, broker.archive.run())
             self._parts.readiness.add_problem_source(broker.archive.problems)
@@ -249,12 +248,13 @@ class BrokerRole:
         )
         self._parts.start(group, producer_limit.run())
         self._parts.readiness.add_problem_source(producer_limit.problems)
+        api_handlers = handlers(telemetry=broker.services.telemetry is not None)
+        if broker.history is not None:
+            api_handlers = broker.history.wrap_handlers(api_handlers)
         server = Server(
             self._open_client_listeners(group, broker.services),
             Dispatcher(
-                self._parts.wrap_handlers(
-                    handlers(telemetry=broker.services.telemetry is not None)
-                ),
+                self._parts.wrap_handlers(api_handlers),
                 broker.services,
                 broker.quotas,
                 broker.audit,
@@ -317,10 +317,8 @@ class BrokerRole:
         await stop.wait()
         self._parts.readiness.stage = STOPPING_STAGE
         logger.info("draining")
-        if broker.audit is not None:
-            # Flush before the handover, while this broker still leads a partition of the audit
-            # topic.
-            await broker.audit.flush()
+        # Flush before the handover, while this broker still leads a partition of the audit topic.
+        await asyncio.gather(*(queue.flush() for queue in broker.audit_queues))
         if broker.archive is not None:
             await broker.archive.flush()
         timeout_ms = self._parts.settings.control.shutdown_ms_max

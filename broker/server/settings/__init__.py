@@ -100,6 +100,9 @@ class NodeSettings:
     remarks: tuple[str, ...] = ()
     """Warnings about values that the node was given but does not use. `validate` returns them."""
 
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "audit", self.audit.in_effect(self.given))
+
     @property
     def node_id(self) -> int:
         return self.identity.node_id

@@ -50,6 +50,14 @@ def random_uuid(source: random.Random) -> Uuid:
             return value
 
 
+def collides_with_audit_topic(name: str) -> bool:
+    """Return whether a topic of this name would keep brokers from creating `__ottla_audit`.
+
+    As in Kafka, two topics cannot differ only in '.' and '_'.
+    """
+    return name.replace(".", "_") == AUDIT_TOPIC
+
+
 def topic_name_fault(name: str) -> str | None:
     """Return why `name` is not a legal topic name, or None if it is (Kafka's Topic.validate)."""
     if not name:

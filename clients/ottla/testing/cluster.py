@@ -44,6 +44,7 @@ if TYPE_CHECKING:
     from ottla.schemas.client import RegistryClient
 
 _WRITE_CACHING = "ottla.log.write.caching"
+_AUDIT_TOPIC = "audit.log.topic"
 _UNDELETE_MS = "ottla.topic.undelete.ms"
 _START_TRIES_MAX = 3
 _POLL_SECONDS = 0.05
@@ -593,10 +594,10 @@ class Cluster(Faults, Helpers):
     def _with_test_defaults(
         self, settings: Mapping[str, SettingValue]
     ) -> Mapping[str, SettingValue]:
-        """Turn undeletion off unless `settings` name it. Add write caching if `close` removes the
-        logs.
+        """Turn undeletion and the audit topic off unless `settings` name them. Add write caching if
+        `close` removes the logs.
         """
-        settings = {_UNDELETE_MS: 0, **settings}
+        settings = {_UNDELETE_MS: 0, _AUDIT_TOPIC: "", **settings}
         is_removed = self._temporary is not None and "log.dirs" not in settings
         return {_WRITE_CACHING: True, **settings} if is_removed else settings
 

@@ -64,4 +64,5 @@ def test_a_producer_waits_for_the_third_broker_and_its_topic_gets_three_replicas
             (described,) = admin.describe_configs([ConfigResource("topic", name)]).values()
             min_isr = described.result(SECONDS_MAX)["min.insync.replicas"].value
             found[name] = len(topic.partitions[0].replicas), min_isr
+        assert found.pop("__ottla_audit", (3, "2")) == (3, "2")  # it is created in the background
         assert found == {"early": (3, "2"), "plain": (3, "2"), "two": (2, "1")}

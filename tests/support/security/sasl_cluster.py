@@ -97,6 +97,7 @@ def sasl_cluster(folder: Path) -> Iterator[Secured]:
         "SASL_SSL": tls_port,
     }
     settings = {
+        "audit.log.topic": "",  # as in other test clusters
         "listeners": ",".join(f"{name}://127.0.0.1:{port}" for name, port in listeners.items()),
         "ssl.certificate.location": str(node.certificate),
         "ssl.key.location": str(node.key),

@@ -46,6 +46,7 @@ def secured_cluster(folder: Path) -> Iterator[SecuredCluster]:
     *ports, ssl_port = free_ports(PORTS_PER_NODE + 1)
     nodes = plan_on_ports(ports)
     settings = {
+        "audit.log.topic": "",  # as in other test clusters
         "listeners": f"PLAINTEXT://127.0.0.1:{nodes[0].client_port},SSL://127.0.0.1:{ssl_port}",
         "ssl.certificate.location": str(node.certificate),
         "ssl.key.location": str(node.key),

@@ -64,7 +64,7 @@ def test_a_name_that_is_taken_or_internal_is_refused_and_a_free_one_is_not() -> 
     cluster, topic_id = deleted_topic()
     cluster.topic("t", [1])
     assert undelete(cluster, topic_id).error_code == ErrorCode.TOPIC_ALREADY_EXISTS
-    for name in ("__consumer_offsets", "a b"):
+    for name in ("__consumer_offsets", "__ottla_audit", "a b"):
         assert undelete(cluster, topic_id, name).error_code == ErrorCode.INVALID_TOPIC_EXCEPTION
     assert not undelete(cluster, topic_id, "old").error_code
     assert cluster.state.topic_ids["old"] == topic_id

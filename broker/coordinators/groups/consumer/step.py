@@ -49,6 +49,7 @@ from broker.coordinators.groups.stored import Record
 from broker.coordinators.runtime.machine import DecisionEffects
 from controller.decisions.expressions import compile_regex
 from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.identifiers import AUDIT_TOPIC
 from storage.process.slicing import paced, sorted_with_pauses
 
 REGEX_LENGTH_MAX: Final = 4_096
@@ -295,10 +296,12 @@ def matching_topics(regex: str, names: Iterable[str]) -> tuple[str, ...]:
     """Return the names that match `regex`, sorted.
 
     The syntax is that of RE2, as in Kafka: it matches in linear time, without back references and
-    look-around. An expression must match the whole name. `.*` includes internal topics.
+    look-around. An expression must match the whole name. `.*` includes internal topics, but no
+    expression matches `__ottla_audit`.
     """
     pattern = _compile(regex)
-    return tuple(sorted_with_pauses(n for n in paced(names) if pattern.fullmatch(n)))
+    matches = (name for name in paced(names) if name != AUDIT_TOPIC and pattern.fullmatch(name))
+    return tuple(sorted_with_pauses(matches))
 
 
 @lru_cache(maxsize=256)

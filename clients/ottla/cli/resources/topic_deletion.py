@@ -23,6 +23,7 @@ from ottla.cli.options.safeguards import (
     must_ask,
 )
 from ottla.cli.terminal.output import fail, note, print_json, print_table, say
+from ottla.core.identifiers import AUDIT_TOPIC
 from ottla.core.text.positions import time_text
 
 if TYPE_CHECKING:
@@ -558,6 +559,7 @@ def _refuse_internal_topics(bootstrap: str | None, names: Sequence[str]) -> None
     from ottla.client.configs import ConfigResource, ResourceKind
 
     contents = {**_INTERNAL_TOPICS, "_schemas": _SCHEMAS_TOPIC_DESCRIPTION}
+    contents[AUDIT_TOPIC] = "the audit log"
     with _best_effort_admin(bootstrap) as admin:
         for broker in admin.describe_cluster().brokers[:1]:
             for entry in admin.describe_configs(

@@ -19,6 +19,11 @@ so a DENY for a group overrides an ALLOW for the user.
 If an entry allows READ, WRITE, DELETE or ALTER, it also allows DESCRIBE. ALTER_CONFIGS also allows
 DESCRIBE_CONFIGS. Denying an operation does not deny any other operation.
 
+The topic `__ottla_audit` has its own rules in place of 3 and 4. A client with Alter on the cluster
+may do everything but write. Any other client may at most describe it, and only if it may also
+describe the cluster. So an entry for all topics does not reveal the audit log, and a consumer that
+subscribes to all topics does not see a topic that it cannot read.
+
 A host is an address or a range of addresses such as ``10.0.0.0/8`` (KIP-1276). Addresses are
 compared by value, so that ``::1`` is ``0:0:0:0:0:0:0:1``. Names of machines are not looked up.
 
@@ -37,7 +42,9 @@ from enum import Enum
 from ipaddress import IPv6Address, ip_address
 from typing import Final, TypeAlias
 
+from ottla.core.identifiers import AUDIT_TOPIC
 from ottla.core.security.acls import (
+    CLUSTER_NAME,
     GROUP_PREFIX,
     WILDCARD,
     Acl,
@@ -87,6 +94,7 @@ class Rule(Enum):
     ENTRY = "an entry decides"
     NO_ENTRY = "no entry names the resource, and allow.everyone.if.no.acl.found is true"
     NOT_ALLOWED = "no entry allows it"
+    AUDIT_TOPIC = "the audit log needs Alter on the cluster, and only brokers write it"
     NO_AUTHORIZER = "the cluster has no authorizer"
     CUT_OFF = "the user is cut off"
 
@@ -221,6 +229,8 @@ class AccessRules:
     def _compare_readers(self, topic: str, other_topic: str) -> bool:
         reading = _ALLOWING_OPERATIONS[Operation.READ]
         denying = reading | {Operation.DESCRIBE}
+        if AUDIT_TOPIC in (topic, other_topic):  # its readers have no entries for it
+            return False
         if self.allow_if_no_acl or self._clients_named(AclPermission.DENY, denying, other_topic):
             return False
         other_readers = self._clients_named(AclPermission.ALLOW, reading, other_topic)
@@ -332,6 +342,16 @@ class ClientRules:
         )
         if acl is not None:
             return Decision(False, Rule.ENTRY, acl, self._principals[acl.principal])
+        if name == AUDIT_TOPIC and resource is ResourceType.TOPIC:
+            as_administrator = self._decide_on_cluster(Operation.ALTER)
+            if as_administrator.is_allowed and operation is not Operation.WRITE:
+                return as_administrator
+            is_monitoring = (
+                operation in (Operation.DESCRIBE, Operation.DESCRIBE_CONFIGS)
+                and self._decide_on_cluster(Operation.DESCRIBE).is_allowed
+            )
+            if not is_monitoring:
+                return Decision(False, Rule.AUDIT_TOPIC)
         acl = self._find_entry(
             AclPermission.ALLOW, _ALLOWING_OPERATIONS[operation], resource, patterns
         )
@@ -340,6 +360,9 @@ class ClientRules:
         if self._rules.allow_if_no_acl and not self._rules.has_entries(resource, patterns):
             return Decision(True, Rule.NO_ENTRY)
         return Decision(False, Rule.NOT_ALLOWED)
+
+    def _decide_on_cluster(self, operation: Operation) -> Decision:
+        return self.decide(operation, ResourceType.CLUSTER, CLUSTER_NAME)
 
     def allows_any(self, operation: Operation, resource: ResourceType) -> bool:
         """Return whether the client may do this to at least one resource, whether it exists or not.
@@ -384,7 +407,10 @@ class ClientRules:
             or any(_WILDCARD_PATTERN in entries for entries in tables)
         ):
             return ("",)
-        return tuple(name for entries in tables for _, name in entries)
+        prefixes = tuple(name for entries in tables for _, name in entries)
+        if resource is ResourceType.TOPIC and self._decide_on_cluster(Operation.ALTER).is_allowed:
+            return (*prefixes, AUDIT_TOPIC)
+        return prefixes
 
     def fingerprint(self, resources: Iterable[ResourceType]) -> tuple[int, ...] | None:
         """Return a value that identifies the client's entries for these types of resources.

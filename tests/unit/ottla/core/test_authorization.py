@@ -7,6 +7,7 @@ from dataclasses import replace
 
 import pytest
 
+from ottla.core.identifiers import AUDIT_TOPIC
 from ottla.core.security.acls import (
     CLUSTER_NAME,
     Acl,
@@ -216,3 +217,42 @@ def test_a_decision_does_not_read_all_entries() -> None:
         assert client.decide(Operation.READ, ResourceType.TOPIC, f"topic-{index}").is_allowed
         assert client.allows_any(Operation.READ, ResourceType.TOPIC)
     assert time.process_time() - started_s < 2  # 0.1 s; reading all entries takes minutes
+
+
+ADMINISTERS = replace(
+    READS, resource=ResourceType.CLUSTER, name=CLUSTER_NAME, operation=Operation.ALTER
+)
+OWNS_ALL_TOPICS = replace(ALL_TOPICS, operation=Operation.ALL)
+
+
+def audit_topic_rights(*acls: Acl) -> set[Operation]:
+    return {
+        operation
+        for operation in Operation
+        if decide(*acls, operation=operation, name=AUDIT_TOPIC).is_allowed
+    }
+
+
+def test_rights_on_all_topics_do_not_cover_the_audit_topic() -> None:
+    assert audit_topic_rights(OWNS_ALL_TOPICS, replace(READS, name=AUDIT_TOPIC)) == set()
+
+
+def test_a_monitor_of_the_cluster_sees_the_audit_topic_but_cannot_read_it() -> None:
+    monitors = replace(ADMINISTERS, operation=Operation.DESCRIBE)
+    assert audit_topic_rights(monitors) == set()
+    assert audit_topic_rights(monitors, OWNS_ALL_TOPICS) == {
+        Operation.DESCRIBE,
+        Operation.DESCRIBE_CONFIGS,
+    }
+
+
+def test_an_administrator_reads_the_audit_topic_unless_denied_and_never_writes_it() -> None:
+    assert {Operation.READ, Operation.DELETE} <= audit_topic_rights(ADMINISTERS)
+    assert Operation.WRITE not in audit_topic_rights(ADMINISTERS, OWNS_ALL_TOPICS)
+    assert Operation.READ not in audit_topic_rights(ADMINISTERS, replace(DENIES, name=AUDIT_TOPIC))
+    client = AccessRules([ADMINISTERS]).client("User:ann", "10.0.0.1")
+    assert AUDIT_TOPIC.startswith(client.allowed_prefixes(ResourceType.TOPIC))
+
+
+def test_no_entry_proves_that_the_readers_of_a_topic_may_read_the_audit_topic() -> None:
+    assert not AccessRules([ALL_TOPICS]).readers_may_also_read("letters", AUDIT_TOPIC)

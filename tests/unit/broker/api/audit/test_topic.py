@@ -12,6 +12,7 @@ from broker.api.audit.topic import AUDIT_TOPIC_CONFIGS, BATCH_BYTES_MAX, AuditTo
 from broker.control.requests import NewPartitions, NewTopic, TopicResult
 from ottla.core.clock import ManualClock
 from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.identifiers import AUDIT_TOPIC
 from ottla.record.batch import iter_records, read_header
 from tests.support.in_loop import turns
 from tests.support.virtual_time import on_virtual_time
@@ -46,7 +47,8 @@ class Partition:
 class Cluster:
     """Brokers 1 to 3, of which this is broker 2. Its controller applies each change at once."""
 
-    def __init__(self, *replicas: Sequence[int]) -> None:
+    def __init__(self, *replicas: Sequence[int], name: str = "audit") -> None:
+        self.name = name
         self.layout = [tuple(one) for one in replicas]
         self.brokers = {i: SimpleNamespace(broker_id=i, fenced=False) for i in (1, 2, 3)}
         self.leads: dict[int, Partition] = {}
@@ -57,7 +59,7 @@ class Cluster:
         self.configs: dict[tuple[str, str], dict[str, str]] = {}
         self.elect()
         self.topic = AuditTopic(
-            "audit",
+            name,
             lambda: 2,
             2,
             cast(Any, self),
@@ -77,7 +79,7 @@ class Cluster:
         return self
 
     def topic_named(self, name: str) -> Any:
-        assert name == "audit"
+        assert name == self.name
         partitions = [
             SimpleNamespace(index=i, replicas=r, target_replicas=r, leader_id=self.leader_id)
             for i, r in enumerate(self.layout)
@@ -89,7 +91,7 @@ class Cluster:
 
     async def create_topics(self, topics: Sequence[NewTopic], *, timeout_ms: int) -> Any:
         (new,) = topics
-        return self._add(new, [*(new.assignments or {}).values()])
+        return self._add(new, [*(new.assignments or {0: (2, 1)}).values()])
 
     async def create_partitions(self, topics: Sequence[NewPartitions], *, timeout_ms: int) -> Any:
         (new,) = topics
@@ -218,3 +220,21 @@ async def test_a_drained_broker_gets_no_new_replica() -> None:
     cluster.configs = {("broker", "3"): {"ottla.broker.drained": "true"}}
     await cluster.topic.write([b"entry"])
     assert cluster.layout[-1] == (2, 1)
+
+
+@on_virtual_time
+async def test_the_default_topic_has_one_small_partition_that_the_controller_places() -> None:
+    cluster = Cluster(name=AUDIT_TOPIC)
+    await cluster.topic.write([b"entry"])
+    (new,) = cluster.calls
+    assert isinstance(new, NewTopic)
+    assert (new.partition_count, new.replication_factor, new.assignments) == (1, 2, None)
+    sizes = [int(new.configs[name] or 0) for name in ("retention.bytes", "segment.bytes")]
+    assert sum(sizes) == 72 * 1024**2
+
+
+@on_virtual_time
+async def test_a_further_broker_adds_no_partition_to_the_default_topic() -> None:
+    cluster = Cluster([1, 3], name=AUDIT_TOPIC)
+    cluster.leader_id = 1
+    assert (await cluster.topic._wait_for_led_partition(), cluster.calls) == (1, [])
