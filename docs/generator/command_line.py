@@ -26,6 +26,29 @@ SHARED_LINK = "[Shared parameters](#shared-parameters)"
 LINKED_WORDS_MIN = 12
 """A shorter explanation is repeated, because a link to another command would save nothing."""
 
+GUIDES = {
+    "ottla acl": "deploy/access-control.md",
+    "ottla apply": "operate/topics-as-code.md",
+    "ottla backup": "operate/backup.md",
+    "ottla broker": "operate/moving.md",
+    "ottla certs": "deploy/certificates.md",
+    "ottla consume": "start/records.md",
+    "ottla deploy": "deploy/machines.md",
+    "ottla dlt": "develop/dead-letters.md",
+    "ottla export": "operate/topics-as-code.md",
+    "ottla group": "operate/topics-and-groups.md",
+    "ottla healing": "operate/healing.md",
+    "ottla mirror": "deploy/mirroring.md",
+    "ottla produce": "start/records.md",
+    "ottla recover": "operate/recovery.md",
+    "ottla restore": "operate/backup.md",
+    "ottla scrub": "operate/damage.md",
+    "ottla topic": "operate/topics-and-groups.md",
+    "ottla upgrade": "operate/upgrading.md",
+    "ottla user": "deploy/authentication.md",
+}
+"""The page that shows a command or a group of commands in use. It replaces the help's examples."""
+
 type Row = tuple[str, str]
 """The spelling and the meaning of an argument or option."""
 
@@ -55,6 +78,7 @@ this machine. `ottla-server` runs one node ([operating](../operate/operating.md)
   `backup prune --now`, `backup repair`, `backup retire`, `backup take-over`, `recover controller`
   and `recover brokers`.
 - **Units.** Sizes and durations can have units: `50MB`, `7d`.
+- **Examples** are in each command's `--help`, and on the page to which a group below links.
 - `ottla --install-completion` adds completion to your shell.
 """
 
@@ -82,13 +106,24 @@ def command_line() -> str:
     )
 
 
+def help_examples() -> list[str]:
+    """Return the lines of the examples in the help of all commands."""
+    root: Any = typer.main.get_command(build_app())
+    commands = _commands(root, typer.Context(root, info_name="ottla"))
+    return [line for _, command in commands for line in _split_help(command)[2].splitlines()]
+
+
 def _index(commands: Mapping[str, Any]) -> str:
     links = defaultdict(list)
     for name in commands:
         group, _, last_word = name.rpartition(" ")
         links[group].append(_link(last_word, name))
-    rows = ((f"`{group}`", ", ".join(names)) for group, names in links.items())
+    rows = ((_group_cell(group), ", ".join(names)) for group, names in links.items())
     return table(("group", "commands"), rows)
+
+
+def _group_cell(group: str) -> str:
+    return f"[`{group}`](../{GUIDES[group]})" if group in GUIDES else f"`{group}`"
 
 
 def _link(text: str, command_name: str) -> str:
@@ -130,7 +165,9 @@ def _command_section(name: str, command: Any, explained_in: dict[Row, str]) -> s
     parts = [f"## {name}\n", f"{first}\n"]
     if rest:
         parts.append(f"{rest}\n")
-    if examples not in ("", name):
+    if name in GUIDES:
+        parts.append(f"[Examples](../{GUIDES[name]})\n")
+    elif examples not in ("", name) and name.rpartition(" ")[0] not in GUIDES:
         parts.append(f"```\n{examples}\n```\n")
     rows = _rows(command)
     repeated = _repeated_rows(rows, explained_in)

@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 import typer
 
+from docs.generator.command_line import help_examples
 from ottla.cli.habits import equivalence, table
 from ottla.cli.habits.response import resolve_arguments
 from ottla.cli.habits.rules import AmbiguousOption, Each
@@ -15,7 +16,6 @@ from ottla.cli.habits.translation import translate
 from ottla.cli.main import build_app
 from tests.support.client import equivalents, habits
 from tests.support.client.command_line import CommandLine
-from tests.support.paths import ROOT
 
 
 @cache
@@ -117,7 +117,7 @@ def test_each_principal_gets_a_command_and_bans_last_longest(line, commands, cap
 
 
 def test_each_example_of_the_help_stays_as_typed(capsys) -> None:
-    reference = (ROOT / "docs/reference/command-line.md").read_text()
+    reference = "\n".join(help_examples())
     examples = [one.split("  ")[0] for one in re.findall(r"(?m)^ottla (.*)", reference)]
     assert len(examples) > 150
     for example in examples:
