@@ -1,13 +1,15 @@
 """Generates docs/reference/measurements.md, its plots and the README's figures from results.
 
 In measurements.md.in, `{{ NAME }}` stands for the table of NAME.json, and `{{ NAME.svg }}` for a
-plot. `{{ campaigns }}` and `{{ runs }}` combine several files. An absent result is left out.
+plot. `{{ origin }}`, `{{ campaigns }}` and `{{ runs }}` combine several files. An absent result is
+left out.
 NAME-interpreted.json adds a column to the table of NAME.json, with the figures that differ.
 """
 
 from __future__ import annotations
 
 import re
+from collections import Counter
 from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path
@@ -72,10 +74,13 @@ def render_measurement_files(results: Results, readme: str) -> dict[str, str]:
         ),
     }
     files = {"README.md": _update_readme(results, readme)}
-    blocks = {}
+    origins = Counter(map(_release_and_hardware, results.values()))
+    usual = max(origins, key=origins.__getitem__, default="")
+    blocks = {"origin": f"Unless a table says otherwise, it measures {usual}.\n" if usual else ""}
     for name, result in results.items():
         text = figure_table([*result.figures, *_interpreted_figures(results, name)])
-        blocks[name] = f"{text}\n*{_release_and_hardware(result)}.*\n"
+        origin = _release_and_hardware(result)
+        blocks[name] = text if origin == usual else f"{text}\n*{origin}.*\n"
     blocks |= {"campaigns": _campaigns_table(results), "runs": _runs_tables(results)}
     blocks["lasting-faults"] = lasting_faults_table(load_rows("ottla"), load_rows("kafka"))
     for name, (title, figures) in plots.items():
