@@ -46,6 +46,7 @@ _COMMANDS = {
     "restore": ("ottla.cli.recovery.restore", "Backup and mirroring"),
     "mirror": ("ottla.cli.recovery.mirror", "Backup and mirroring"),
     "audit": ("ottla.cli.security.audit", "Cluster administration"),
+    "top": ("ottla.cli.cluster.top", "Cluster administration"),
     "config": ("ottla.cli.resources.config", "Cluster administration"),
     "quota": ("ottla.cli.security.quota", "Cluster administration"),
     "user": ("ottla.cli.security.user", "Cluster administration"),

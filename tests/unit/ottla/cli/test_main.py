@@ -105,7 +105,7 @@ def test_colours_can_be_refused() -> None:
 def test_shell_completion() -> None:
     script = ran("--show-completion", _TYPER_COMPLETE_TEST_DISABLE_SHELL_DETECTION="")
     assert script.returncode in (0, 1)  # 1: no shell around this test
-    words = ran(_OTTLA_COMPLETE="complete_bash", COMP_WORDS="ottla to", COMP_CWORD="1")
+    words = ran(_OTTLA_COMPLETE="complete_bash", COMP_WORDS="ottla topi", COMP_CWORD="1")
     assert words.stdout.split() == ["topic"]
 
 

@@ -115,6 +115,7 @@ CHANGING = {
 }
 READING_VERBS = {"list", "describe", "show", "status", "verify"}
 READING = {
+    *("audit", "top"),
     *("logs", "doctor", "console", "export", "txn producers", "txn find-hanging"),
     *("schema check", "acl test", "broker ok-to-stop", "reassign plan", "log dump"),
 }
