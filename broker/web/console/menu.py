@@ -25,7 +25,7 @@ def forbidden_sections(exchange: Exchange, settings: Settings) -> set[str]:
 
     forbidden = set()
     if not may(Operation.DESCRIBE):
-        forbidden |= {"reassignments", "mirrors", "users", "rights"}
+        forbidden |= {"clients", "reassignments", "mirrors", "users", "rights"}
     if not may(Operation.DESCRIBE_CONFIGS):
         forbidden.add("quotas")
     if settings.audit_topic is not None:

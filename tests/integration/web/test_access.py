@@ -174,6 +174,7 @@ def test_the_console_shows_and_changes_only_what_the_user_may(secure):
             *("topics/secret/new-records", "topics/public/settings", "topics/public/produce"),
             *("group?id=secret-group", "group/reset?id=secret-group", "dead-letters/secret"),
             *("dead-letters/secret/retry", "reassignments", "quotas", "users", "rights", "audit"),
+            "clients",
         ):
             assert http.get(f"/console/{path}").status_code == 403, path
         token = token_of(http.get("/console/"))
