@@ -420,7 +420,10 @@ def _open_cluster_folder(path: Path) -> Iterator[ClusterFolder]:
     from ottla.tools.deploy.cluster_folder import ClusterFolder
 
     with _translate_file_errors():
-        yield ClusterFolder(path, datetime.now(UTC))
+        folder = ClusterFolder(path, datetime.now(UTC))
+        yield folder
+        for warning in folder.warnings:
+            note(f"warning: {warning}")
 
 
 @contextlib.contextmanager

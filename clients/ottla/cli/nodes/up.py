@@ -205,9 +205,11 @@ def started_cluster(
                 _undo_start(cluster, running_before)
                 raise
             try:
-                cluster.write_prometheus_config()
-            except OSError as error:
-                note(f"warning: cannot write the file for Prometheus in {data}: {error.strerror}")
+                warnings = cluster.write_prometheus_config()
+            except (OttlaError, OSError) as error:
+                warnings = [f"the files for Prometheus in {data} are incomplete: {error}"]
+            for warning in warnings:
+                note(f"warning: {warning}")
             if not detach:
                 stack.enter_context(parent_pipe.held(data))
         yield cluster, time.monotonic() - started
@@ -466,8 +468,9 @@ def _warn_if_archive_unwritten(cluster: LocalCluster) -> None:
 
 
 def _print_ready(cluster: LocalCluster, seconds: float, *, detach: bool) -> None:
+    from ottla.tools.local.monitoring_files import PROMETHEUS_FILE
     from ottla.tools.local.plan import ADMINISTRATOR
-    from ottla.tools.local.prometheus import PROMETHEUS_FILE, is_generated
+    from ottla.tools.local.prometheus import is_generated
     from ottla.tools.local.secure_files import CLIENTS, PASSWORD_FILE
 
     count = len(cluster.plan.nodes)

@@ -14,6 +14,10 @@ Every command rewrites the other files, so running it again completes an interru
     machines/HOST/           see machine_folder.py
     client.toml, clients/    as in a local cluster (local/secure_files.py)
     clients/prometheus-targets.json   every broker, for Prometheus's file_sd_configs
+
+The administrator may edit these files, and commands then keep them (local/monitoring_files.py):
+
+    clients/prometheus.yml, clients/alerts.yml, clients/kafka_names.yml, clients/dashboards/
 """
 
 from __future__ import annotations
@@ -66,6 +70,12 @@ from ottla.tools.deploy.plan import (
 from ottla.tools.deploy.topic_defaults import data_loss_from_new_defaults, read_topic_defaults
 from ottla.tools.deploy.unit import UNIT, unit_text
 from ottla.tools.deploy.variables import NAMING_FILES, parse_variables, variables_text
+from ottla.tools.local.monitoring_files import (
+    ALERTS_FILE,
+    PROMETHEUS_FILE,
+    shipped_files,
+    write_unless_edited,
+)
 from ottla.tools.local.plan import ADMINISTRATOR, HTTP_PORT_DISTANCE, to_toml
 from ottla.tools.local.processes import server_is_installed
 from ottla.tools.local.secure_files import CLIENTS, PASSWORD_FILE, client_files
@@ -76,6 +86,17 @@ _HISTORY_FILE: Final = "history"
 _HISTORY_ENTRIES_MAX: Final = 10_000
 _METRICS_TOKEN_FILE: Final = f"{CLIENTS}/metrics.token"
 _PROMETHEUS_TARGETS_FILE: Final = f"{CLIENTS}/prometheus-targets.json"
+_PROMETHEUS_CONFIG: Final = b"""\
+# 'ottla deploy' updates this file until you edit it.
+rule_files: [alerts.yml]
+scrape_configs:
+  - job_name: ottla
+    scrape_interval: 15s
+    scheme: https
+    tls_config: {ca_file: ca.pem}
+    authorization: {credentials_file: metrics.token}
+    file_sd_configs: [{files: [prometheus-targets.json]}]
+"""
 _AUTHORITY_VALIDITY: Final = timedelta(days=2 * 3650)
 _SETTINGS_HEADER: Final = """\
 # Settings of all machines. After a change, run 'ottla deploy update'.
@@ -94,6 +115,8 @@ class ClusterFolder:
 
     def __init__(self, path: Path, now: datetime) -> None:
         self.path = path
+        self.warnings: list[str] = []
+        """What the administrator should know about the latest `write`."""
         self._now = now
         self._authority = CertificateFolder(path / "authority")
 
@@ -210,6 +233,7 @@ class ClusterFolder:
                 shutil.rmtree(manifest.parent)
         self._write_client_files(plan, password, shared_files["ca.pem"])
         replace_file(self.path / _PROMETHEUS_TARGETS_FILE, targets, 0o644)
+        self._write_monitoring_files()
 
     def check_retention_not_reduced(self, plan: Plan) -> None:
         """Raise ConfigError if settings.toml would make a node delete records it keeps today."""
@@ -384,6 +408,16 @@ class ClusterFolder:
             "tls_ca": f"{CLIENTS}/ca.pem",
         }
         replace_file(self.path / CLIENT_FILE, to_toml(connection).encode())
+
+    def _write_monitoring_files(self) -> None:
+        folder = self.path / CLIENTS
+        files = {**shipped_files(), PROMETHEUS_FILE: _PROMETHEUS_CONFIG}
+        self.warnings = write_unless_edited(folder, files, 0o644)
+        if ALERTS_FILE not in files:
+            self.warnings.append(
+                f"the alerts and dashboards were not written to {folder}, because they come with "
+                "the server; install it here too, and run 'ottla deploy update'"
+            )
 
 
 def _prometheus_targets(settings: Mapping[Machine, Settings]) -> bytes:

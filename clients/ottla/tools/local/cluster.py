@@ -7,6 +7,7 @@ Layout of the folder (mode 0700, files 0600)::
     cluster.lock        held while a command changes the cluster
     cluster.pipe        exists while `ottla up` runs in the foreground (parent_pipe.py)
     prometheus.yml      lets a Prometheus scrape the nodes (prometheus.py)
+    alerts.yml, kafka_names.yml, dashboards/    copies from the server (monitoring_files.py)
     .gitignore          keeps all of this out of a repository
     certs/, clients/    of a secure cluster, as client.toml (secure_files.py)
     node-1/node.toml    settings of node 1, rewritten from the plan at every start
@@ -53,7 +54,7 @@ from ottla.tools.local.processes import (
     lock_holder,
     start_node,
 )
-from ottla.tools.local.prometheus import PROMETHEUS_FILE, is_generated, write_prometheus_config
+from ottla.tools.local.prometheus import delete_prometheus_config, write_prometheus_config
 from ottla.tools.local.secure_files import (
     PASSWORD_FILE,
     administrator,
@@ -73,9 +74,11 @@ _OUTPUT_LINES_SHOWN = 20
 _KILLED_LOG_LINE = "Killed by the command 'ottla kill'."
 # Name each file, since the folder of --data may also contain the user's own files.
 _GITIGNORE_TEXT = (
-    "/.gitignore\n/cluster.*\n/node-*/\n/certs/\n/clients/\n/client.toml\n/prometheus.yml\n"
+    "/.gitignore\n/cluster.*\n/node-*/\n/certs/\n/clients/\n/client.toml\n/prometheus.yml*\n"
+    "/alerts.yml*\n/kafka_names.yml*\n/dashboards/\n/.monitoring-checksums\n"
 )
 _OLD_GITIGNORE_TEXTS = (  # Earlier releases wrote these.
+    "/.gitignore\n/cluster.*\n/node-*/\n/certs/\n/clients/\n/client.toml\n/prometheus.yml\n",
     "/.gitignore\n/cluster.*\n/node-*/\n",
     "/.gitignore\n/cluster.*\n/node-*/\n/certs/\n/clients/\n/client.toml\n",
 )
@@ -313,13 +316,16 @@ class LocalCluster:
         finally:
             self._save_processes()
 
-    def write_prometheus_config(self) -> None:
-        """Write the file for Prometheus, and keep it out of git. Raises OSError if that fails."""
+    def write_prometheus_config(self) -> list[str]:
+        """Write the files for Prometheus and Grafana, and keep them out of git.
+
+        Returns warnings about edited files. Raises ConfigError or OSError if a write fails.
+        """
         ignore_file = self.directory / IGNORE_FILE
         with contextlib.suppress(OSError, ValueError):
             if ignore_file.read_text("utf-8") in _OLD_GITIGNORE_TEXTS:
                 ignore_file.write_text(_GITIGNORE_TEXT, "utf-8")
-        write_prometheus_config(self.directory, self.plan)
+        return write_prometheus_config(self.directory, self.plan)
 
     def is_initialised(self, node_id: int) -> bool:
         return node_id in self._initialised
@@ -465,8 +471,7 @@ class LocalCluster:
                     shutil.rmtree(self.folder(node.node_id))
             if self.plan.secure:
                 remove_secure_files(self.directory)
-            if is_generated(self.directory / PROMETHEUS_FILE):
-                (self.directory / PROMETHEUS_FILE).unlink()
+            delete_prometheus_config(self.directory)
             for name in (STATE_FILE, parent_pipe.PIPE, LOCK_FILE):
                 (self.directory / name).unlink(missing_ok=True)
         except OSError as error:

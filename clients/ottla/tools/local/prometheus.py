@@ -1,8 +1,4 @@
-"""The file with which a Prometheus on this machine scrapes a local cluster.
-
-The folder of a cluster may contain the user's own files. So a `prometheus.yml` is replaced or
-deleted only if it starts with `HEADER`.
-"""
+"""The files with which a Prometheus on this machine scrapes a local cluster."""
 
 from __future__ import annotations
 
@@ -10,28 +6,33 @@ import json
 from pathlib import Path
 from typing import Final
 
-from ottla.tools.local.folder_lock import private
+from ottla.tools.local.monitoring_files import (
+    ALERTS_FILE,
+    PROMETHEUS_FILE,
+    delete_unedited,
+    shipped_files,
+    write_unless_edited,
+)
 from ottla.tools.local.plan import CERTIFICATES, ClusterPlan
 
-PROMETHEUS_FILE: Final = "prometheus.yml"
-HEADER: Final = "# Written at every start of 'ottla up'. Delete this line to keep your changes.\n"
-ALERT_RULES_FILE: Final = Path(__file__).parents[4] / "deploy" / "prometheus" / "alerts.yml"
-"""The file of alert rules. It exists in a checkout of the repository, but not in a wheel."""
+HEADER: Final = "# 'ottla up' updates this file until you edit it.\n"
+_OLD_HEADER: Final = (
+    "# Written at every start of 'ottla up'. Delete this line to keep your changes.\n"
+)
+"""Earlier releases recorded no checksums, and marked their file with this line."""
 
 
-def prometheus_config(plan: ClusterPlan, alert_rules: Path | None) -> str:
+def prometheus_config(plan: ClusterPlan) -> str:
     """Return the text of prometheus.yml.
 
     Ottla's dashboards and alert rules depend only on the job name `ottla`.
     """
     targets = [address for node in plan.nodes if (address := plan.http_address(node.node_id))]
     lines = ["global:", "  scrape_interval: 5s", "  evaluation_interval: 5s"]
-    if alert_rules is not None:
-        lines.append(f"rule_files: [{_quoted(str(alert_rules))}]")
-    lines += ["scrape_configs:", "  - job_name: ottla"]
+    # Prometheus looks for a relative path in the folder of its configuration.
+    lines += [f"rule_files: [{ALERTS_FILE}]", "scrape_configs:", "  - job_name: ottla"]
     first = plan.nodes[0]
     if (plan.schema_registry_url(first.node_id) or "").startswith("https://"):
-        # Prometheus looks for a relative path in the folder of its configuration.
         lines += ["    scheme: https", f"    tls_config: {{ca_file: {CERTIFICATES}/ca.pem}}"]
     if token := plan.node_settings(first, Path()).get("http.metrics.token"):
         lines.append(f"    authorization: {{credentials: {_quoted(str(token))}}}")
@@ -39,26 +40,34 @@ def prometheus_config(plan: ClusterPlan, alert_rules: Path | None) -> str:
     return HEADER + "\n".join(lines) + "\n"
 
 
-def write_prometheus_config(directory: Path, plan: ClusterPlan) -> None:
-    """Write the file, unless the user has one of that name. Raises OSError if that fails."""
-    path = directory / PROMETHEUS_FILE
-    if path.exists() and not is_generated(path):
-        return
-    temporary = directory / "cluster.prometheus.new"
-    with open(temporary, "w", encoding="utf-8", opener=private) as file:
-        file.write(
-            prometheus_config(plan, ALERT_RULES_FILE if ALERT_RULES_FILE.is_file() else None)
-        )
-    temporary.replace(path)
+def write_prometheus_config(directory: Path, plan: ClusterPlan) -> list[str]:
+    """Write prometheus.yml, the rules and the dashboards, and return warnings about edited files.
+
+    Raises ConfigError or OSError if that fails.
+    """
+    files = {**shipped_files(), PROMETHEUS_FILE: prometheus_config(plan).encode()}
+    _delete_config_of_earlier_release(directory)
+    return write_unless_edited(directory, files, 0o600)
 
 
-def is_generated(path: Path) -> bool:
-    """Return whether the file exists and starts with `HEADER`."""
+def delete_prometheus_config(directory: Path) -> None:
+    """Delete the files of `write_prometheus_config` that the user has not edited."""
+    _delete_config_of_earlier_release(directory)
+    delete_unedited(directory)
+
+
+def is_generated(path: Path, header: str = HEADER) -> bool:
+    """Return whether the file exists and starts with `header`."""
     try:
         with path.open("rb") as file:
-            return file.read(len(HEADER)) == HEADER.encode()
+            return file.read(len(header)) == header.encode()
     except OSError:
         return False
+
+
+def _delete_config_of_earlier_release(directory: Path) -> None:
+    if is_generated(directory / PROMETHEUS_FILE, _OLD_HEADER):
+        (directory / PROMETHEUS_FILE).unlink()
 
 
 def _quoted(text: str) -> str:
