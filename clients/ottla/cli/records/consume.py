@@ -18,6 +18,7 @@ from ottla.cli.options.common import BootstrapOption
 from ottla.cli.options.exclusive import exclude
 from ottla.cli.options.registry import RegistryOption
 from ottla.cli.records.consume_groups import consume_in_group, consume_shared
+from ottla.cli.records.consume_latest import consume_latest
 from ottla.cli.records.consume_partitions import (
     RangeOptions,
     consume_and_follow,
@@ -283,6 +284,15 @@ def consume(
             help=f"Print each record as in kcat, for example '%k %s\\n': {PLACEHOLDERS_HELP}.",
         ),
     ] = None,
+    latest_per_key: Annotated[
+        bool,
+        typer.Option(
+            "--latest-per-key",
+            help="Read the whole topic, print the latest value of each key that is not deleted, "
+            "and stop. Filters apply to these values.",
+            rich_help_panel=_RANGE_PANEL,
+        ),
+    ] = False,
 ) -> None:
     """Print the value of each record on a line.
 
@@ -298,6 +308,8 @@ def consume(
       ottla consume orders --from -2h --until -1h
 
       ottla consume orders --to-end --where customer.id=42
+
+      ottla consume customers --latest-per-key --key
 
       ottla consume orders --last 10 --filter 'total > 100 and status != paid'
 
@@ -326,6 +338,16 @@ def consume(
         exclude({"--format": format_text is not None, other: is_used})
     with units.usage_errors("--format"):
         record_format = None if format_text is None else RecordFormat(format_text)
+    for other, is_used in (
+        ("--group", group is not None),
+        ("--share", share is not None),
+        ("--offset", offset is not None),
+        ("--from", start is not None),
+        ("--until", until is not None),
+        ("--last", last is not None),
+        ("--follow", follow),
+    ):
+        exclude({"--latest-per-key": latest_per_key, other: is_used})
     if share is not None:
         _check_share_options(share, group, from_beginning=from_beginning, isolation=isolation)
     where, filters = where or [], filters or []
@@ -423,8 +445,11 @@ def consume(
                     f"topic '{name}' has partitions 0–{count - 1}", param_hint="--partition"
                 )
         range_options = RangeOptions(partition, start_position, end_position, offset, last)
-        if to_end or until is not None or (last is not None and not follow):
-            consume_to_end(session, range_options)
+        if latest_per_key or to_end or until is not None or (last is not None and not follow):
+            if latest_per_key:
+                consume_latest(session, partition)
+            else:
+                consume_to_end(session, range_options)
             if has_filter and not printer.count and session.left != 0:
                 note("No record matches.")
         elif start is not None or last is not None or (has_filter and from_beginning):

@@ -73,6 +73,10 @@ def consume_to_end(session: Session, options: RangeOptions) -> None:
         _print_stored(session, options, ends)
     if session.interrupted and session.left != 0:
         raise KeyboardInterrupt
+    note_too_large_values(session)
+
+
+def note_too_large_values(session: Session) -> None:
     filters = {session.wanted(topic) for topic in session.topics.names}
     too_large_count = sum(wanted.too_large for wanted in filters if wanted is not None)
     if too_large_count and session.left != 0:
