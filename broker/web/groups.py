@@ -16,7 +16,7 @@ from ottla.client.inspection.group_lag import Logs, ResetTarget, logs_of, plan_r
 from ottla.client.inspection.group_progress import Positions, Progress, positions_of, progress_of
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.security.acls import Operation, ResourceType
-from ottla.core.text.positions import check_offset, parse_partitions, parse_position
+from ottla.core.text.positions import parse_partitions, parse_position
 
 RESET_PARTITIONS_MAX = 1_000
 
@@ -78,24 +78,22 @@ class GroupWithOffsets:
         logs = logs_of(self._user.admin, partition_keys)
         offsets = self.offsets
         if to.cursor is not None:
-            # A cursor is planned as a shift by 0 from the cursor's own offsets.
-            starts = {key: to.cursor[key[1]] for key in partition_keys}
-            for key, offset in starts.items():
-                check_offset(offset, logs.ends[key])
-            target = ResetTarget(shift_by=0)
+            target = ResetTarget(offsets={key: to.cursor[key[1]] for key in partition_keys})
         else:
-            starts, timestamp_ms = offsets, to.moment.timestamp_ms if to.moment else None
+            timestamp_ms = to.moment.timestamp_ms if to.moment else None
             target = ResetTarget(to.kind == "earliest", timestamp_ms, to.shift, to.offset)
         plan = [
             _reset_step(logs, key, offsets.get(key), new)
-            for key, new in plan_reset(self._user.admin, logs, starts, target).items()
+            for key, new in plan_reset(self._user.admin, logs, offsets, target).items()
         ]
         requested_offsets = (
-            {} if target.offset is None else dict.fromkeys(partition_keys, target.offset)
+            dict(target.offsets or {})
+            if target.offset is None
+            else dict.fromkeys(partition_keys, target.offset)
         )
         if target.shift_by is not None:
             requested_offsets = {
-                key: logs.shift(key, starts.get(key), target.shift_by) for key in partition_keys
+                key: logs.shift(key, offsets.get(key), target.shift_by) for key in partition_keys
             }
         return plan, to.note, _out_of_range_warning(plan, requested_offsets)
 

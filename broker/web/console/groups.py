@@ -7,6 +7,7 @@ resolve a path segment such as "..".
 from __future__ import annotations
 
 import hashlib
+import shlex
 import time
 from collections import Counter
 from collections.abc import Mapping, Sequence
@@ -20,12 +21,14 @@ from broker.http.site.problems import EXPECTED_ERRORS, Problem, problem_from_exc
 from broker.web.console.group_watch import LagTracker, lag_trend_text
 from broker.web.console.overview import plot
 from broker.web.console.page import PageDeclaration, PageRequest, Redirect, TemplateView, link
+from broker.web.console.replaced_offsets import ReplacedOffsets
 from broker.web.groups import GroupWithOffsets
 from broker.web.user_request import UserRequest
 from ottla.client.inspection.group_progress import CAUSES, Progress, total_lag
 from ottla.client.model import GroupMember
 from ottla.core.health.lag import age_text
 from ottla.core.security.acls import Operation, ResourceType
+from ottla.core.text.offset_lists import undo_arguments
 from ottla.tools.search.decoder import OFFSETS_TOPIC
 
 MEMBERS_SHOWN_MAX: Final = 200
@@ -33,6 +36,7 @@ SKIP_ONE: Final = "skip one"
 """The target of a reset that skips the oldest unread record."""
 _GROUP_RESOURCE: Final = ResourceType.GROUP
 _LAG_TRACKER: Final = LagTracker()
+_REPLACED_OFFSETS: Final = ReplacedOffsets()
 
 _PlanSteps: TypeAlias = dict[str, list[tuple[int, int | None, int]]]
 """A reset's plan as its form carries it: (partition, present offset, new offset), by topic."""
@@ -112,8 +116,13 @@ def show_group(request: PageRequest) -> TemplateView:
     rows_with_timestamp = [row for row in rows if row.oldest_timestamp_ms is not None]
     causes = Counter(row.cause for row in rows)
     now_ms = round(time.time() * 1000)
+    visible_keys = {row.key for row in view.rows}
+    remembered = _REPLACED_OFFSETS.find(group_id, request.query.get("reset", ""))
+    replaced = {key: offset for key, offset in remembered.items() if key in visible_keys}
     values = {
         "group": view.group,
+        "replaced": sorted(replaced.items()),
+        "undo_command": shlex.join(["ottla", *undo_arguments(group_id, replaced)]),
         "members": members,
         "has_hidden_topics": has_hidden_topics,
         "offsets_digest": _offsets_digest(view),
@@ -228,7 +237,8 @@ def reset(request: PageRequest) -> Redirect:
         )
     view.set_offsets(planned)
     _LAG_TRACKER.forget((request.user.principal, request.user.groups, _group_id(request)))
-    return Redirect(link("/group", id=_group_id(request), done="reset"))
+    reset_id = _REPLACED_OFFSETS.add(_group_id(request), shown)
+    return Redirect(link("/group", id=_group_id(request), done="reset", reset=reset_id))
 
 
 def _has_hidden_topics(request: PageRequest) -> bool:

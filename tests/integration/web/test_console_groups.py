@@ -6,6 +6,7 @@ import re
 import pytest
 
 from ottla.client import Admin, Producer
+from tests.support.client.command_line import ottla
 from tests.support.http import web
 
 
@@ -57,3 +58,13 @@ def test_a_deletion_that_is_sent_twice_succeeds(http, admin, topic):
     form = {**hidden_fields(http.get(url)), "confirm": "on"}
     assert [http.post(url, data=form).status_code for _ in range(2)] == [303, 303]
     assert topic not in [group.group_id for group in admin.list_groups()]
+
+
+def test_the_page_after_a_reset_has_the_command_that_undoes_it(cluster, http, admin, topic):
+    url = f"/console/group/reset?id={topic}&topic={topic}&to=latest"
+    location = http.post(url, data=hidden_fields(http.get(url))).headers["location"]
+    assert len(admin.committed_offsets(topic)) > 1
+    command = re.search(r"<code>ottla (group reset-offsets .*?)</code>", http.get(location).text)
+    ottla(cluster.bootstrap, html.unescape(command[1]))
+    assert admin.committed_offsets(topic) == {(topic, 0): 3}
+    assert "no longer has the offsets" in web.text_of(http.get(f"{location}0"))

@@ -235,6 +235,15 @@ runs --cluster staging consume orders --from end --json
 rpk --brokers a:1 topic consume orders -n 0 -o @-48h:-24h
 runs consume orders --bootstrap a:1 --from -48h --until -24h --json
 
+kafka-consumer-groups.sh --reset-offsets --group billing --all-topics --to-current --export
+closest group export-offsets billing
+
+kafka-consumer-groups.sh --reset-offsets --group billing --all-topics --to-latest --export
+closest group reset-offsets billing --all-topics --to-latest --export
+
+kafka-consumer-groups.sh --reset-offsets --group billing --from-file saved.csv --execute
+closest group reset-offsets billing --from-file saved.csv --execute
+
 topic consume orders -o :end --read-committed
 runs consume orders --to-end --isolation read_committed --json
 

@@ -69,7 +69,11 @@ _DIFFERENCE_NOTES_BY_COMMAND: Final = {
     "topic delete-records": "An offset needs --partition. Deleted records cannot be restored.",
     "group delete": "With --execute, Ottla deletes a group of any type without asking.",
     "group delete-offsets": "With --execute, Ottla deletes the offsets without asking.",
-    "group reset-offsets": "Ottla also sets offsets for a topic or group that has none yet.",
+    "group export-offsets": "Ottla leaves out the partitions in which the group has no offset.",
+    "group reset-offsets": (
+        "Ottla also sets offsets for a topic or group that has none yet. It refuses a file that "
+        "lacks partitions of the group, or has an offset beyond the log."
+    ),
     "config set": "Ottla asks first on a terminal if the change may remove records.",
     "user add": "If the user exists, Ottla replaces the passwords of all mechanisms.",
     "user remove": "Ottla also removes the user's allow entries and groups (see --keep-rights).",

@@ -271,6 +271,8 @@ RULES_BY_COMMAND: Final[dict[str, Rules]] = {
         "--to .*": "--to-datetime {0}",
         "--topics .*": Each("--topic {0}"),
         "--allow-new-topics": "",
+        "--to-group .*": "--from-group {0}",
+        "--to-current": Unsupported("'ottla group export-offsets' prints the current offsets"),
         "--by-duration PT([0-9]+)H(?:0M)?(?:0S)?": "--to-datetime -{1}h",
         "--by-duration PT(?:0H)?([0-9]+)M(?:0S)?": "--to-datetime -{1}m",
         "--by-duration .*": Unsupported("use --to-datetime, as in --to-datetime -2h"),
@@ -556,6 +558,12 @@ FOREIGN_COMMANDS: Final = (
     ForeignCommand("config|", "config unset", "--delete-config", _CONFIG_RULES),
     ForeignCommand("config", "config describe", "--describe", _CONFIG_RULES),
     ForeignCommand("", "config describe", "--entity-type", _CONFIG_RULES),
+    ForeignCommand(
+        "group|",
+        "group export-offsets",
+        "--reset-offsets --to-current --export",
+        {"--to-current|--export|--all-topics|--dry-run": "", **_GROUP_RULES, **_KAFKA_SCRIPT_RULES},
+    ),
     ForeignCommand("group|", "group reset-offsets", "--reset-offsets", _KAFKA_SCRIPT_RULES),
     ForeignCommand(
         "group|",

@@ -1,7 +1,8 @@
-"""`ottla group list | describe | reset-offsets | delete-offsets | delete`.
+"""`ottla group list | describe | export-offsets | reset-offsets | delete-offsets | delete`.
 
 The commands work with consumer groups, share groups and streams groups. `describe` is implemented
-in group_view.py, and the two commands for offsets in group_offsets.py.
+in group_view.py, `export-offsets` in group_export.py, and the commands that change offsets in
+group_offsets.py.
 """
 
 from __future__ import annotations
@@ -21,8 +22,10 @@ from ottla.cli.options.safeguards import (
     is_executed,
     report_expected_refusal,
 )
-from ottla.cli.resources.group_offsets import delete_offsets, offsets_of, reset_offsets, why_in_use
+from ottla.cli.resources.group_export import export_offsets
+from ottla.cli.resources.group_offsets import delete_offsets, reset_offsets, why_in_use
 from ottla.cli.resources.group_view import describe, lag_text
+from ottla.cli.resources.offset_sources import offsets_of
 from ottla.cli.terminal.output import print_json, print_table, say
 
 app = typer.Typer(no_args_is_help=True)
@@ -165,6 +168,7 @@ def _parse_states(given: list[str]) -> set[str]:
 
 
 app.command()(describe)
+app.command(name="export-offsets")(export_offsets)
 app.command(name="reset-offsets")(reset_offsets)
 app.command(name="delete-offsets")(delete_offsets)
 

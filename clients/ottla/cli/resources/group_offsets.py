@@ -7,7 +7,9 @@ of its partitions.
 from __future__ import annotations
 
 import contextlib
+import shlex
 from collections.abc import Mapping
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Annotated
 
 import typer
@@ -20,11 +22,26 @@ from ottla.cli.options.safeguards import (
     is_executed,
     report_expected_refusal,
 )
+from ottla.cli.resources.offset_sources import (
+    GivenOffsets,
+    describe_if_exists,
+    offsets_of,
+    parse_topic_partitions,
+    partitions_text,
+    read_file,
+    read_group,
+    refuse_offsets_beyond_logs,
+    refuse_undescribable_topics,
+    refuse_unknown_partitions,
+    unknown_group_text,
+)
 from ottla.cli.terminal import next_steps
 from ottla.cli.terminal.output import note, print_json, print_table, say, visible
-from ottla.client.inspection.group_lag import ResetTarget, existing, logs_of, plan_reset
-from ottla.core.errors import ConfigError
-from ottla.core.text.positions import check_offset, parse_partitions
+from ottla.client.inspection.group_lag import Logs, ResetTarget, existing, logs_of, plan_reset
+from ottla.core.errors import ErrorCode, OttlaError, ProtocolError
+from ottla.core.text.offset_lists import NO_OFFSET, parse_offset_lists, undo_arguments
+from ottla.core.text.positions import check_offset
+lazy from ottla.cli.resources import offset_files
 
 if TYPE_CHECKING:
     from ottla.client.admin import Admin
@@ -32,7 +49,25 @@ if TYPE_CHECKING:
     from ottla.client.model import GroupDescription
 
 GroupArgument = Annotated[str, typer.Argument(metavar="GROUP", help="Id of the group.")]
-_PARTITIONS_MAX = 1_000_000
+type _Plan = Mapping[TopicPartition, int | None]
+"""The new offset of each partition. None deletes the group's offset."""
+
+
+@dataclass(frozen=True, slots=True)
+class _ResetGroup:
+    """The state of a group before its reset."""
+
+    group_id: str
+    is_new: bool
+    is_share: bool
+    committed: Mapping[TopicPartition, int] = field(default_factory=dict)
+    share_lags: Mapping[TopicPartition, int | None] = field(default_factory=dict)
+    why_in_use: str | None = None
+
+    def lag(self, logs: Logs, key: TopicPartition) -> int | None:
+        # A share group may have processed records above its start offset, so its lag cannot be
+        # computed from that offset. Use the lag that the broker reports.
+        return self.share_lags.get(key, logs.lag(key, self.committed.get(key)))
 
 
 def reset_offsets(
@@ -75,6 +110,33 @@ def reset_offsets(
         int | None,
         typer.Option("--to-offset", metavar="OFFSET", parser=units.offset, help="To this offset."),
     ] = None,
+    offset_lists: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--set",
+            metavar="TOPIC:P=OFFSET,…",
+            help="To an offset for each partition; 'none' deletes the offset. Repeatable.",
+        ),
+    ] = None,
+    from_file: Annotated[
+        str | None,
+        typer.Option(
+            "--from-file",
+            metavar="FILE",
+            help="To the offsets in a CSV of 'export-offsets' or Kafka's tool. - reads a pipe.",
+        ),
+    ] = None,
+    from_group: Annotated[
+        str | None,
+        typer.Option(
+            "--from-group",
+            metavar="GROUP",
+            help="To the offsets of this group. With --from-file, to its offsets in the file.",
+        ),
+    ] = None,
+    export: Annotated[
+        bool, typer.Option("--export", help="Print the new offsets as CSV, for --from-file.")
+    ] = False,
     share: Annotated[
         bool,
         typer.Option("--share", help="If the group does not exist, create it as a share group."),
@@ -86,9 +148,11 @@ def reset_offsets(
 ) -> None:
     """Set the offsets at which a group continues. Its consumers must be stopped.
 
-    Without --execute, the command only shows the new offsets. An offset outside the log becomes
-    its start or end. A share group delivers all records from the new offset on, including those
-    that it has accepted before. A group that does not exist is created, with a warning.
+    Without --execute, the command only shows the new offsets. With it, the command also prints how
+    to undo the reset. An offset outside the log becomes its start or end, but an offset of a file
+    or of another group is refused if it is beyond the end. A share group delivers all records from
+    the new offset on, including those that it has accepted before. A group that does not exist is
+    created, with a warning.
 
     Examples:
 
@@ -98,116 +162,79 @@ def reset_offsets(
 
       ottla group reset-offsets payments --topic orders:3 --to-datetime -2h --execute
 
+      ottla group reset-offsets payments --from-file payments.csv --execute
+
+      ottla group reset-offsets payments-v2 --from-group payments --execute
+
       ottla group reset-offsets workers --share --topic jobs --to-earliest --execute
     """
     execute = is_executed(dry_run, execute, by_default=False)
+    topics = topic or []
+    is_copy = from_file is not None or from_group is not None
     target_options = [to_earliest, to_latest, to_datetime is not None, shift_by is not None]
-    if sum([*target_options, to_offset is not None]) != 1:
+    if sum([*target_options, to_offset is not None, is_copy, bool(offset_lists)]) != 1:
         raise typer.BadParameter(
-            "give one of --to-earliest, --to-latest, --to-datetime, --shift-by, --to-offset"
+            "give one of --to-earliest, --to-latest, --to-datetime, --shift-by, --to-offset, "
+            "--set, --from-file, --from-group"
         )
-    if bool(topic) == all_topics:
+    if offset_lists and (topics or all_topics):
+        raise typer.BadParameter("--set names its partitions; leave out --topic and --all-topics")
+    if (topics and all_topics) or not (topics or all_topics or is_copy or offset_lists):
         raise typer.BadParameter("choose the partitions with --topic or --all-topics")
+    if export and json_output:
+        raise typer.BadParameter("--export and --json exclude each other")
     moment_ms = None if to_datetime is None else _parse_datetime_ms(to_datetime, execute=execute)
+    given = None
+    if offset_lists:
+        with units.usage_errors("--set"):
+            given = GivenOffsets("--set", parse_offset_lists(offset_lists))
+    elif from_file is not None:
+        given = read_file(from_file, from_group or group_id, topics)
+    elif from_group == group_id:
+        raise typer.BadParameter("--from-group needs another group than the one that is reset")
     with common.admin(bootstrap) as admin:
         # Check with several brokers that the metadata is current.
         admin.cluster.confirm(required=execute)
-        group = _describe_if_exists(admin, group_id)
-        # Apache Kafka before release 4 describes an unknown group as Dead, instead of returning an
-        # error.
-        is_new = group is None or group.state == "Dead"
-        is_share = share if group is None else group.type == "share"
-        if share and not is_share:
-            raise typer.BadParameter(f"group {group_id} exists, and is not a share group")
-        share_offsets = admin.share_offsets(group_id) if group is not None and is_share else {}
-        if group is None or is_share:
-            committed = {
-                p: offset.start_offset
-                for p, offset in share_offsets.items()
-                if offset.start_offset is not None
-            }
+        if given is None and from_group is not None:
+            given = read_group(admin, from_group, topics)
+        group = _read_reset_group(admin, group_id, share=share)
+        if given is None:
+            partitions = _partitions_to_reset(admin, group, topics)
         else:
-            committed = admin.committed_offsets(group_id)
-        if all_topics and not is_new:
-            _refuse_undescribable_topics(admin, group_id, is_share=is_share)
-        partitions = (
-            existing(admin, sorted({*committed, *share_offsets}))
-            if all_topics
-            else _resolve_partitions(admin, topic or [])
-        )
-        if not partitions:
-            raise typer.BadParameter(
-                f"{_unknown_group_text(admin, group_id)} To create it, name the topics with --topic"
-                if is_new
-                else f"group {group_id} has committed no offsets; name the topics with --topic"
-            )
-        if is_new:
-            note(f"warning: {_unknown_group_text(admin, group_id)}")
+            refuse_unknown_partitions(admin, given)
+            partitions = sorted(given.offsets)
+        if group.is_new:
+            note(f"warning: {unknown_group_text(admin, group_id)}")
         # `logs` has the start and end offset of each partition.
         logs = logs_of(admin, partitions)
         if to_offset is not None and to_offset > (end := max(logs.ends.values(), default=0)):
             with units.usage_errors("--to-offset"):
                 check_offset(to_offset, end)
             note(f"warning: offset {to_offset} is beyond the log, so the group skips all records.")
-        reset_target = ResetTarget(to_earliest, moment_ms, shift_by, to_offset)
-        plan = plan_reset(admin, logs, committed, reset_target)
-        if group is not None and (reason := why_in_use(group)):
+        plan: _Plan
+        if given is None:
+            reset_target = ResetTarget(to_earliest, moment_ms, shift_by, to_offset)
+            plan = plan_reset(admin, logs, group.committed, reset_target)
+        else:
+            if is_copy:
+                refuse_offsets_beyond_logs(given, logs)
+            if is_copy and not topics:
+                _check_omitted_partitions(admin, group, given, is_file=from_file is not None)
+            plan = _plan_given_offsets(admin, group, logs, given)
+        if group.why_in_use:
             if execute:
-                raise typer.BadParameter(reason)
-            report_expected_refusal(reason, dry_run=dry_run)
-        if execute and plan:
-            (admin.set_share_offsets if is_share else admin.set_offsets)(group_id, plan)
-    # A share group may have processed records above its start offset, so its lag cannot be computed
-    # from that offset. Use the lag that the broker reports.
-    lags = {
-        p: share_offsets[p].lag if p in share_offsets else logs.lag(p, committed.get(p))
-        for p in plan
-    }
-    differences = {p: logs.difference(p, committed.get(p), new) for p, new in plan.items()}
+                raise typer.BadParameter(group.why_in_use)
+            report_expected_refusal(group.why_in_use, dry_run=dry_run)
+        if execute:
+            _apply(admin, group, plan)
     if json_output:
-        print_json(
-            {
-                "group": group_id,
-                "executed": execute,
-                "new_group": is_new,
-                "offsets": [
-                    {
-                        "topic": name,
-                        "partition": index,
-                        "current": committed.get((name, index)),
-                        "new": plan[name, index],
-                        "difference": differences[name, index],
-                        "lag_before": lags[name, index],
-                        "lag": logs.lag((name, index), plan[name, index]),
-                    }
-                    for name, index in plan
-                ],
-            }
-        )
-        return
-    print_table(
-        ["Topic", "#Partition", "#Current", "#Lag", "#New", "#Difference", "#Lag then"],
-        [
-            [
-                name,
-                str(index),
-                number(committed.get((name, index))),
-                number(lags[name, index]),
-                str(new),
-                _signed_text(differences[name, index]),
-                number(logs.lag((name, index), new)),
-            ]
-            for (name, index), new in plan.items()
-        ],
-    )
-    if not execute:
-        action = "create the group" if is_new else "do it"
-        say(f"Nothing is changed yet: add --execute to {action}.")
-    elif is_new:
-        say(f"Created the new group {visible(group_id)}. If that was a mistake:")
-        say(f"  {visible(next_steps.command('group', 'delete', group_id, '--execute'))}")
+        print_json(_plan_document(group, logs, plan, execute=execute))
+    elif export:
+        offset_files.print_csv(offset_files.csv_text({group_id: plan}, with_group=False))
+        note(_outcome_text(group, plan, execute=execute))
     else:
-        say("Done.")
+        _print_plan(group, logs, plan)
+        say(_outcome_text(group, plan, execute=execute))
 
 
 def delete_offsets(
@@ -267,16 +294,109 @@ def delete_offsets(
     say("Deleted." if execute else "Nothing is deleted yet: add --execute to do it.")
 
 
-def offsets_of(
-    admin: Admin, group_id: str, *, is_share: bool
-) -> Mapping[TopicPartition, int | None]:
-    """Return the committed offsets, or the start offsets of a share group.
+# ---- the steps of a reset
 
-    A start offset is None before the first fetch.
-    """
-    if is_share:
-        return {p: offset.start_offset for p, offset in admin.share_offsets(group_id).items()}
-    return admin.committed_offsets(group_id)
+
+def _read_reset_group(admin: Admin, group_id: str, *, share: bool) -> _ResetGroup:
+    group = describe_if_exists(admin, group_id)
+    if group is None:
+        return _ResetGroup(group_id, is_new=True, is_share=share)
+    is_share = group.type == "share"
+    if share and not is_share:
+        raise typer.BadParameter(f"group {group_id} exists, and is not a share group")
+    share_offsets = admin.share_offsets(group_id) if is_share else {}
+    starts = {p: o.start_offset for p, o in share_offsets.items() if o.start_offset is not None}
+    return _ResetGroup(
+        group_id,
+        # Apache Kafka before release 4 describes an unknown group as Dead, instead of returning an
+        # error.
+        is_new=group.state == "Dead",
+        is_share=is_share,
+        committed=starts if is_share else admin.committed_offsets(group_id),
+        share_lags={p: offset.lag for p, offset in share_offsets.items()},
+        why_in_use=why_in_use(group),
+    )
+
+
+def _partitions_to_reset(
+    admin: Admin, group: _ResetGroup, topics: list[str]
+) -> list[TopicPartition]:
+    """Return the partitions that `topics` selects, or else all partitions of the group."""
+    if topics:
+        return _resolve_partitions(admin, topics)
+    if group.is_new:
+        raise typer.BadParameter(
+            f"{unknown_group_text(admin, group.group_id)} To create it, name the topics with "
+            "--topic"
+        )
+    refuse_undescribable_topics(admin, group.group_id, is_share=group.is_share)
+    if partitions := existing(admin, sorted({*group.committed, *group.share_lags})):
+        return partitions
+    raise typer.BadParameter(
+        f"group {group.group_id} has committed no offsets; name the topics with --topic"
+    )
+
+
+def _check_omitted_partitions(
+    admin: Admin, group: _ResetGroup, given: GivenOffsets, *, is_file: bool
+) -> None:
+    """Report the group's partitions that `given` lacks. A file may be cut off, so it is refused."""
+    omitted = existing(admin, group.committed.keys() - given.offsets.keys())
+    if not omitted:
+        return
+    text = f"{given.source} has no offset for {partitions_text(omitted)}"
+    if is_file:
+        raise OttlaError(
+            f"{text}, where the group has one, so nothing is reset. If the file is complete, name "
+            "the topics to reset with --topic"
+        )
+    note(f"warning: {text}, so these offsets stay.")
+
+
+def _plan_given_offsets(admin: Admin, group: _ResetGroup, logs: Logs, given: GivenOffsets) -> _Plan:
+    """Plan a reset to the given offsets. Warns about those that are outside their logs."""
+    wanted = {p: offset for p, offset in given.offsets.items() if offset is not None}
+    planned = plan_reset(admin, logs, group.committed, ResetTarget(offsets=wanted))
+    if early := [p for p in wanted if wanted[p] < planned[p]]:
+        note(
+            f"warning: the records at the wanted offsets of {partitions_text(early)} are deleted, "
+            "so the group continues at the oldest record there."
+        )
+    if late := [p for p in wanted if wanted[p] > planned[p]]:
+        note(
+            f"warning: the wanted offsets of {partitions_text(late)} are beyond the log, so the "
+            "group skips all records there."
+        )
+    plan = {p: planned.get(p) for p in sorted(given.offsets)}
+    topics = {topic for topic, _ in _deleted_offsets(group, plan)} if group.is_share else set()
+    if lost := [p for p in group.committed if p[0] in topics and p not in plan]:
+        raise OttlaError(
+            f"a share group deletes only the offsets of whole topics, which would include "
+            f"{partitions_text(lost)}; give an offset instead of '{NO_OFFSET}'"
+        )
+    return plan
+
+
+def _deleted_offsets(group: _ResetGroup, plan: _Plan) -> list[TopicPartition]:
+    return [p for p, offset in plan.items() if offset is None and p in group.committed]
+
+
+def _apply(admin: Admin, group: _ResetGroup, plan: _Plan) -> None:
+    """Make the changes of a plan. If that fails, print how to restore the offsets."""
+    deleted = _deleted_offsets(group, plan)
+    offsets = {p: offset for p, offset in plan.items() if offset is not None}
+    try:
+        if deleted and group.is_share:
+            admin.delete_share_offsets(group.group_id, sorted({topic for topic, _ in deleted}))
+        elif deleted:
+            admin.delete_offsets(group.group_id, deleted)
+        if offsets:
+            set_offsets = admin.set_share_offsets if group.is_share else admin.set_offsets
+            set_offsets(group.group_id, offsets)
+    except OttlaError, KeyboardInterrupt:
+        # The coordinator accepts or refuses each partition on its own, and a response can be lost.
+        note(f"Some offsets may be changed. To undo that:\n  {visible(_undo_command(group, plan))}")
+        raise
 
 
 # ---- refusals
@@ -297,8 +417,6 @@ def _why_offsets_in_use(admin: Admin, group_id: str, topics: set[str]) -> str | 
 
     This also returns None if the user may not describe the group's members.
     """
-    from ottla.core.errors import ProtocolError
-
     with contextlib.suppress(ProtocolError):
         group = admin.describe_group(group_id)
         assigned_topics = {topic for member in group.members for topic, _ in member.partitions}
@@ -307,30 +425,12 @@ def _why_offsets_in_use(admin: Admin, group_id: str, topics: set[str]) -> str | 
     return None
 
 
-def _refuse_undescribable_topics(admin: Admin, group_id: str, *, is_share: bool) -> None:
-    """Raise ProtocolError if the group has offsets in topics that the user may not describe.
-
-    Otherwise --all-topics would silently reset only some of the group's topics.
-    """
-    from ottla.client.administration.hidden import has_hidden_offsets
-    from ottla.core.errors import ErrorCode, ProtocolError
-
-    if has_hidden_offsets(admin.cluster, group_id, is_share=is_share):
-        raise ProtocolError(
-            ErrorCode.TOPIC_AUTHORIZATION_FAILED,
-            f"group {group_id} has offsets in topics that you may not describe, so nothing is "
-            "reset; ask for the right to read them, or name your topics with --topic",
-        )
-
-
 # ---- arguments
 
 
 def _is_share_group(admin: Admin, group_id: str) -> bool:
-    from ottla.core.errors import ErrorCode, ProtocolError
-
     try:
-        group = _describe_if_exists(admin, group_id)
+        group = describe_if_exists(admin, group_id)
     except ProtocolError as error:
         if error.code is not ErrorCode.TOPIC_AUTHORIZATION_FAILED:
             raise
@@ -340,39 +440,15 @@ def _is_share_group(admin: Admin, group_id: str) -> bool:
     return group is not None and group.type == "share"
 
 
-def _describe_if_exists(admin: Admin, group_id: str) -> GroupDescription | None:
-    """Describe a group. Returns None if it does not exist yet."""
-    from ottla.core.errors import ErrorCode, ProtocolError
-
-    try:
-        group = admin.describe_group(group_id)
-    except ProtocolError as error:
-        if error.code is ErrorCode.GROUP_ID_NOT_FOUND:
-            return None
-        raise
-    return group
-
-
 def _resolve_partitions(admin: Admin, topics: list[str]) -> list[TopicPartition]:
     """Return the partitions that arguments such as ``TOPIC`` or ``TOPIC:0,1`` select."""
     partitions: list[TopicPartition] = []
     for text in topics:
-        name, indexes = _parse_topic_partitions(text)
+        name, indexes = parse_topic_partitions(text)
         if indexes is None:
             indexes = [p.index for p in admin.describe_topic(name).partitions]
         partitions += [(name, index) for index in indexes]
     return sorted(set(partitions))
-
-
-def _parse_topic_partitions(text: str) -> tuple[str, list[int] | None]:
-    """Parse ``TOPIC`` or ``TOPIC:0,1``. The partitions are None if all are meant."""
-    name, colon, partitions_text = text.partition(":")
-    if not colon:
-        return name, None
-    with contextlib.suppress(ConfigError):
-        if partitions_text.strip():
-            return name, parse_partitions(partitions_text, name, _PARTITIONS_MAX)
-    raise typer.BadParameter(f"'{text}': expected TOPIC:0,1 or TOPIC:0-9 with partition numbers")
 
 
 def _select_committed_partitions(
@@ -382,11 +458,9 @@ def _select_committed_partitions(
 
     Raises OttlaError if nothing is committed for a named topic or partition.
     """
-    from ottla.core.errors import OttlaError
-
     selected_partitions: set[TopicPartition] = set()
     for text in topics:
-        name, indexes = _parse_topic_partitions(text)
+        name, indexes = parse_topic_partitions(text)
         if indexes is None:
             indexes = [index for topic, index in committed if topic == name]
         partitions = [(name, index) for index in indexes]
@@ -425,20 +499,68 @@ def _parse_datetime_ms(text: str, *, execute: bool) -> int:
     return moment.timestamp_ms
 
 
-def _unknown_group_text(admin: Admin, group_id: str) -> str:
-    from difflib import get_close_matches
-
-    from ottla.core.errors import OttlaError
-
-    similar = []
-    with contextlib.suppress(OttlaError):
-        names = {group.group_id.lower(): group.group_id for group in admin.list_groups()}
-        similar = [f"'{names[match]}'" for match in get_close_matches(group_id.lower(), names)]
-    question = f" Did you mean {' or '.join(similar)}?" if similar else ""
-    return visible(f"group '{group_id}' does not exist.{question}")
-
-
 # ---- output
+
+
+def _undo_command(group: _ResetGroup, plan: _Plan) -> str:
+    if group.is_new:
+        return next_steps.command("group", "delete", group.group_id, "--execute")
+    words = undo_arguments(group.group_id, {p: group.committed.get(p) for p in plan})
+    if group.group_id.startswith("-"):
+        # The options that select the cluster must precede "--".
+        return f"{next_steps.command(*words[:-2])} {shlex.join(words[-2:])}"
+    return next_steps.command(*words)
+
+
+def _outcome_text(group: _ResetGroup, plan: _Plan, *, execute: bool) -> str:
+    if not execute:
+        action = "create the group" if group.is_new else "do it"
+        return f"Nothing is changed yet: add --execute to {action}."
+    outcome = "Done. To undo it:"
+    if group.is_new:
+        outcome = f"Created the new group {visible(group.group_id)}. If that was a mistake:"
+    return f"{outcome}\n  {visible(_undo_command(group, plan))}"
+
+
+def _plan_document(
+    group: _ResetGroup, logs: Logs, plan: _Plan, *, execute: bool
+) -> dict[str, object]:
+    return {
+        "group": group.group_id,
+        "executed": execute,
+        "new_group": group.is_new,
+        "offsets": [
+            {
+                "topic": key[0],
+                "partition": key[1],
+                "current": group.committed.get(key),
+                "new": new,
+                "difference": logs.difference(key, group.committed.get(key), new),
+                "lag_before": group.lag(logs, key),
+                "lag": logs.lag(key, new),
+            }
+            for key, new in plan.items()
+        ],
+        "undo": _undo_command(group, plan) if execute else None,
+    }
+
+
+def _print_plan(group: _ResetGroup, logs: Logs, plan: _Plan) -> None:
+    print_table(
+        ["Topic", "#Partition", "#Current", "#Lag", "#New", "#Difference", "#Lag then"],
+        [
+            [
+                key[0],
+                str(key[1]),
+                number(group.committed.get(key)),
+                number(group.lag(logs, key)),
+                number(new),
+                _signed_text(logs.difference(key, group.committed.get(key), new)),
+                number(logs.lag(key, new)),
+            ]
+            for key, new in plan.items()
+        ],
+    )
 
 
 def _signed_text(value: int | None) -> str:

@@ -42,9 +42,11 @@ class Logs:
         offset = self.starts[partition] if committed is None else committed
         return shift_offset(offset, distance, self.gaps.get(partition, ()))
 
-    def difference(self, partition: TopicPartition, committed: int | None, new: int) -> int | None:
-        """Return how far a reset moves the group, without gaps, or None if nothing is committed."""
-        if committed is None:
+    def difference(
+        self, partition: TopicPartition, committed: int | None, new: int | None
+    ) -> int | None:
+        """Return how far a reset moves the group, without gaps, or None if an offset is None."""
+        if committed is None or new is None:
             return None
         return distance_between(committed, new, self.gaps.get(partition, ()))
 
@@ -98,6 +100,8 @@ class ResetTarget:
     none. The offsets of a gap do not count.
     """
     offset: int | None = None
+    offsets: Mapping[TopicPartition, int] | None = None
+    """An offset for each partition. The plan has only these partitions."""
 
 
 def plan_reset(
@@ -120,4 +124,8 @@ def plan_reset(
         # This rejects a number that is beyond the logs and looks like a timestamp.
         check_offset(to.offset, max(logs.ends.values(), default=0))
         targets = dict.fromkeys(logs.ends, to.offset)
+    elif to.offsets is not None:
+        targets = to.offsets
+        for partition, offset in targets.items():
+            check_offset(offset, logs.ends[partition])
     return {p: min(max(offset, logs.starts[p]), logs.ends[p]) for p, offset in targets.items()}

@@ -132,7 +132,7 @@ def test_where_a_group_goes_on(ottla: CommandLine, how: list[str], new: list[int
     assert [one["new"] for one in planned["offsets"]] == new
     assert ottla.kafka.committed == before
     done = ottla("group", "reset-offsets", "readers", "--all-topics", *how, "--execute")
-    assert done.lines[-1] == "Done."
+    assert done.lines[-2] == "Done. To undo it:"
     assert ottla.kafka.committed == {("t", index): new[index] for index in range(2)}
 
 

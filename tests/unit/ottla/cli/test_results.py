@@ -117,6 +117,7 @@ READING_VERBS = {"list", "describe", "show", "status", "verify"}
 READING = {
     *("audit", "top"),
     *("logs", "doctor", "console", "export", "txn producers", "txn find-hanging"),
+    "group export-offsets",
     *("schema check", "acl test", "broker ok-to-stop", "reassign plan", "log dump"),
 }
 
