@@ -287,3 +287,14 @@ class AuditQueue:
         if lost and (self._is_closing or (not self._is_failing and self._loss_log.allows())):
             logger.warning("the audit log has lost entries: %d", lost)
             self._reported_lost = self.lost
+
+
+async def run_queues(queues: Sequence[AuditQueue]) -> None:
+    """Write the lines of all queues until cancelled.
+
+    A node that stops cancels its tasks twice. The task group passes on only the first
+    cancellation, so that each queue can still write its last lines.
+    """
+    async with asyncio.TaskGroup() as group:
+        for queue in queues:
+            group.create_task(queue.run())

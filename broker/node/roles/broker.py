@@ -17,6 +17,7 @@ from contextlib import asynccontextmanager
 from dataclasses import replace
 
 from broker.api import resolved
+from broker.api.audit.audit_queue import run_queues
 from broker.api.discovery.endpoints import has_left
 from broker.api.discovery.referral import CLOSE_DELAY_MS
 from broker.api.handlers import handlers, preload_handlers
@@ -231,8 +232,8 @@ class BrokerRole:
         self._parts.start(group, broker.shares.run())
         self._parts.start(group, broker.topic_settings.run())
         self._parts.start(group, broker.remote_ends.run())
+        self._parts.start(group, run_queues(broker.audit_queues))
         for queue in broker.audit_queues:
-            self._parts.start(group, queue.run())
             self._parts.readiness.add_problem_source(queue.problems)
         if broker.archive is not None:
             self._parts.start(group, broker.archive.run())
