@@ -10,7 +10,9 @@ import confluent_kafka
 import pytest
 
 from ottla.client.admin import Admin
+from ottla.client.configs import ConfigResource, ResourceKind
 from ottla.client.consumer import Consumer
+from ottla.core.configs.config_changes import ConfigChange, ConfigOperation
 from ottla.core.errors import OttlaError
 from ottla.core.identifiers import AUDIT_TOPIC
 from ottla.testing import Cluster
@@ -23,9 +25,9 @@ from tests.support.waiting import wait_until
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    """Two brokers with the settings of `ottla up`, and the topic "orders"."""
+    """Three brokers with the settings of `ottla up`, and the topic "orders"."""
     folder = tmp_path_factory.mktemp("history") / "cluster"
-    nodes = plan_on_ports(free_ports(2 * PORTS_PER_NODE))
+    nodes = plan_on_ports(free_ports(3 * PORTS_PER_NODE))
     LocalCluster.create(folder, ClusterPlan(CLUSTER_ID, nodes, {}))
     with Cluster(directory=folder) as cluster, Admin(cluster.bootstrap) as admin:
         assert admin.list_topics(internal=True) == []
@@ -55,7 +57,7 @@ def test_the_topic_is_internal_and_replicated(cluster: Cluster) -> None:
         assert AUDIT_TOPIC not in [topic.name for topic in admin.list_topics()]
         topic = admin.describe_topic(AUDIT_TOPIC)
     assert topic.internal
-    assert [len(partition.replicas) for partition in topic.partitions] == [2]
+    assert [len(partition.replicas) for partition in topic.partitions] == [3]
 
 
 def test_a_client_can_neither_write_nor_create_the_topic(cluster: Cluster) -> None:
@@ -95,6 +97,22 @@ def test_the_history_can_be_deleted_and_then_begins_with_that_deletion(cluster: 
     with Admin(cluster.bootstrap) as admin:
         admin.delete_topic(AUDIT_TOPIC)
     assert len(wait_for_entry(cluster, "DELETE_TOPICS", AUDIT_TOPIC)) == 1
+
+
+def test_changes_succeed_while_the_history_lacks_its_replicas_and_are_recorded_later(
+    cluster: Cluster,
+) -> None:
+    with Admin(cluster.bootstrap) as admin:
+        change = ConfigChange("min.insync.replicas", ConfigOperation.SET, "3")
+        admin.alter_configs(ConfigResource(ResourceKind.TOPIC, AUDIT_TOPIC), [change])
+        wait_for_entry(cluster, "INCREMENTAL_ALTER_CONFIGS", AUDIT_TOPIC)
+        leader_id = admin.describe_topic(AUDIT_TOPIC).partitions[0].leader_id
+    assert leader_id is not None
+    cluster.stop(leader_id)
+    with Admin(cluster.bootstrap) as admin:
+        admin.delete_topic("orders")
+    cluster.start(leader_id)
+    wait_for_entry(cluster, "DELETE_TOPICS", "orders")
 
 
 def test_a_test_cluster_records_nothing() -> None:
