@@ -20,6 +20,7 @@ from collections.abc import Callable
 from typing import Final
 
 from ottla.core.clock import Clock
+from storage.directories.space_history import SpaceHistory, SpaceSample
 from storage.errors import DiskFull
 from storage.vfs import UNLIMITED_FREE_BYTES, FileSystemCapacity
 
@@ -40,6 +41,7 @@ class FreeSpace:
 
     __slots__ = (
         "_clock",
+        "_history",
         "_measure",
         "_path",
         "_refuse_until_ms",
@@ -76,6 +78,7 @@ class FreeSpace:
         self._path = path
         self._measure = measure
         self._clock = clock
+        self._history = SpaceHistory()
         self._refuse_until_ms = 0
 
     @property
@@ -94,6 +97,8 @@ class FreeSpace:
     def note(self, free: int) -> bool:
         """Apply a measurement. Returns whether the directory is full."""
         self.free = free
+        if free != UNLIMITED_FREE_BYTES:
+            self._history.note(free - self.reserve, self._now_ms())
         appendable_bytes = free - self.reserve if self.reserve else UNLIMITED_FREE_BYTES
         if self.full:
             if self.lacking_bytes or self._now_ms() < self._refuse_until_ms:
@@ -105,6 +110,10 @@ class FreeSpace:
             if appendable_bytes <= 0:
                 self._set_full(True, "accepts no appends")
         return self.full
+
+    def last_hour(self) -> list[SpaceSample]:
+        """Return samples of the space above the reserve, with the oldest first."""
+        return self._history.samples(self._now_ms())
 
     def recheck(self, size: int) -> None:
         """Measure again before an append of `size` bytes that exceeds what was left.

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 from typing import Final
 
-from broker.http.site.messages import DescribeHealth
+from broker.http.site.messages import DescribeHealth, Health
 from broker.http.site.problems import Problem
 from broker.web.console import reassignments
 from broker.web.console.page import PageDeclaration, PageRequest, TemplateView
 from broker.web.console.quorum import describe_quorum
+from broker.web.user_request import UserRequest
 from ottla.client.configs import ConfigResource, ResourceKind
+from ottla.client.inspection.disk_forecasts import disk_forecasts, forecast_text
 from ottla.core.security.acls import Operation, ResourceType
 
 
@@ -32,11 +34,24 @@ def show_brokers(request: PageRequest) -> TemplateView:
     values = {
         "health": health,
         "page": page,
+        "forecasts": _forecast_texts(user, health),
         "may_describe": may_describe,
         "quorum": describe_quorum(user) if may_describe and has_leader else None,
         "may_see_settings": user.may(Operation.DESCRIBE_CONFIGS, ResourceType.CLUSTER),
     }
     return TemplateView("brokers.html", values)
+
+
+def _forecast_texts(user: UserRequest, health: Health) -> dict[tuple[int, str], str]:
+    """Return when each disk is full, by broker id and path. Unreported disks are absent."""
+    if not health.disks:
+        return {}
+    responding_ids = [row.broker_id for row in health.brokers if row.state in ("up", "stopping")]
+    return {
+        (broker_id, forecast.path): forecast_text(forecast)
+        for broker_id, forecasts in disk_forecasts(user.admin, responding_ids).items()
+        for forecast in forecasts
+    }
 
 
 def show_settings(request: PageRequest) -> TemplateView:

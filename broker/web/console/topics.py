@@ -20,6 +20,7 @@ from broker.web.console.page import (
     parse_number,
 )
 from broker.web.user_request import UserRequest
+from ottla.client.inspection.activity import activity_of
 from ottla.client.model import TopicDescription
 from ottla.core.health.definitions import lagging_replicas
 from ottla.core.security.acls import Operation, ResourceType
@@ -89,6 +90,7 @@ def show_topic(request: PageRequest) -> TemplateView:
         replace(partition, adding_replicas=facts.moving.get((topic.name, partition.index), ()))
         for partition in topic.partitions
     ]
+    activity = {row.partition: row for row in activity_of(user.admin, [topic]).partitions}
     rows: list[dict[str, Any]] = [
         {
             "partition": partition,
@@ -97,6 +99,7 @@ def show_topic(request: PageRequest) -> TemplateView:
             "size": facts.sizes.get(partition.leader_id, {}).get((topic.name, partition.index))
             if partition.leader_id is not None
             else None,
+            "activity": activity[partition.index],
         }
         for partition in partitions
     ]
@@ -107,6 +110,8 @@ def show_topic(request: PageRequest) -> TemplateView:
             "Leader": lambda row: row["partition"].leader_id,
             "#End offset": lambda row: row["bounds"][1],
             "#Size": lambda row: row["size"],
+            "#Records/s": lambda row: row["activity"].records_per_second,
+            "#Bytes/s": lambda row: row["activity"].bytes_per_second,
             "State": lambda row: -len(lagging_replicas(row["partition"])),
         },
     )

@@ -1,4 +1,6 @@
-"""Reports on the logs of this broker: their gaps (`ottla.core.health.gaps`), sizes and rates."""
+"""Reports on the logs of this broker: their gaps (`ottla.core.health.gaps`), their sizes and
+rates of writes, and when their disks are full.
+"""
 
 from __future__ import annotations
 
@@ -8,10 +10,13 @@ from typing import Final
 from broker.api.handlers.calls.serving import CallContext, CallHandler
 from broker.api.security.access import Operation, RequiredAccess, ResourceType
 from broker.api.security.permissions import PermissionChecker
+from broker.replication.health.disk_forecast import forecast_of
 from ottla.protocol.calls import table
-from ottla.protocol.calls.activity import ActivityQuestion, LeaderActivity
+from ottla.protocol.calls.activity import ActivityQuestion, DiskForecast, DiskTrend, LeaderActivity
+from ottla.protocol.calls.call import NoArguments
 from ottla.protocol.calls.lookups import GapQuestion, PartitionGaps
-from storage.process.slicing import Work, paced
+from storage.directories.directory import LogDirectory
+from storage.process.slicing import Work, paced, pause
 
 _DESCRIBE_TOPIC_ACCESS: Final = RequiredAccess(Operation.DESCRIBE, ResourceType.TOPIC)
 
@@ -66,7 +71,25 @@ def _activity_of_leaders(context: CallContext, question: ActivityQuestion) -> Le
     )
 
 
+async def report_forecasts(
+    context: CallContext, arguments: NoArguments
+) -> tuple[DiskForecast, ...]:
+    directories = context.services.replicas.log_manager.directories
+    return await Work(lambda: tuple(map(_forecast_of_directory, directories)))
+
+
+def _forecast_of_directory(directory: LogDirectory) -> DiskForecast:
+    if directory.offline:
+        return DiskForecast(directory.path)
+    if directory.free_space.full:
+        return DiskForecast(directory.path, DiskTrend.FULL, full_in_ms=0)
+    samples = directory.free_space.last_hour()
+    pause(len(samples))
+    return forecast_of(directory.path, samples)
+
+
 HANDLERS = (
+    CallHandler(table.LOGS_FORECAST, report_forecasts),
     CallHandler(table.LOGS_ACTIVITY, report_activity),
     CallHandler(table.LOGS_GAPS, report_gaps),
 )

@@ -8,7 +8,8 @@ A *demoted* broker still replicates, but leads a partition only if no other in-s
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from dataclasses import asdict
+from typing import TYPE_CHECKING, Any, Final
 
 import typer
 
@@ -20,10 +21,22 @@ from ottla.cli.options.common import BootstrapOption, JsonOption
 from ottla.cli.options.names import NamesOption, print_names
 from ottla.cli.options.safeguards import DryRunOption, ExecuteOption, is_executed
 from ottla.cli.terminal.output import print_json, print_table, say, suggest
+lazy from ottla.client.inspection.activity import activity_of
+lazy from ottla.client.inspection.disk_forecasts import (
+    disk_forecasts,
+    forecast_text,
+    most_urgent,
+    topics_on_disks,
+)
+lazy from ottla.protocol.calls.activity import DiskForecast
 
 if TYPE_CHECKING:
     from ottla.cli.moves.cluster_layout import ClusterLayout
     from ottla.client.model import PartitionDescription
+
+SHOWN_TOPICS_MAX: Final = 10
+SOON_FULL_MS: Final = 7 * 86_400_000
+"""If a disk is full within this time, the list names the command that shows the cause."""
 
 app = typer.Typer(no_args_is_help=True)
 app.command(name="ok-to-stop")(ok_to_stop)
@@ -44,6 +57,8 @@ def list_brokers(
 ) -> None:
     """List the brokers with their number of partitions, leaderships and bytes.
 
+    'Disk full' estimates from a broker's last hour when the first of its disks refuses writes.
+
     Example:
 
       ottla broker list
@@ -57,6 +72,8 @@ def list_brokers(
         layout = layout_of(admin)
         demoted = demoted_brokers(admin, layout.live_ids)
         controller_id = admin.describe_cluster().controller_id
+        forecasts = {} if names_only else disk_forecasts(admin, layout.live_ids)
+    urgent = {broker_id: most_urgent(forecasts.get(broker_id, ())) for broker_id in layout.live_ids}
     rows = [
         {
             "broker": broker.broker_id,
@@ -65,6 +82,7 @@ def list_brokers(
             **_partition_counts(layout, broker.broker_id),
             "demoted": broker.broker_id in demoted,
             "drained": broker.broker_id in layout.drained,
+            **_forecast_json(urgent[broker.broker_id]),
         }
         for broker in layout.brokers
     ]
@@ -75,7 +93,7 @@ def list_brokers(
         print_json(rows)
         return
     print_table(
-        ["#Broker", "Address", "Rack", "#Replicas", "#In sync", "#Leads", "#Bytes"],
+        ["#Broker", "Address", "Rack", "#Replicas", "#In sync", "#Leads", "#Bytes", "Disk full"],
         [
             [
                 str(row["broker"]),
@@ -85,10 +103,14 @@ def list_brokers(
                 str(row["in_sync"]),
                 str(row["leads"]),
                 bytes_text(row["bytes"]),
+                forecast_text(urgent[row["broker"]]),
             ]
             for row in rows
         ],
     )
+    for broker_id, forecast in urgent.items():
+        if forecast.full_in_ms is not None and forecast.full_in_ms < SOON_FULL_MS:
+            suggest(f"'ottla broker describe {broker_id}' shows the topics that fill its disk.")
     for broker_id in sorted(demoted):
         suggest(_demoted_note(broker_id))
     for broker_id in sorted(layout.drained):
@@ -99,6 +121,14 @@ def list_brokers(
 
 def _demoted_note(broker_id: int) -> str:
     return f"Broker {broker_id} is demoted; 'ottla broker promote {broker_id}' ends that."
+
+
+def _forecast_json(forecast: DiskForecast) -> dict[str, Any]:
+    return {
+        "disk_trend": forecast.trend,
+        "disk_full_in_ms": forecast.full_in_ms,
+        "disk_growth_bytes_per_second": forecast.growth_bytes_per_second,
+    }
 
 
 def _partition_counts(layout: ClusterLayout, broker_id: int) -> dict[str, Any]:
@@ -115,7 +145,7 @@ def _partition_counts(layout: ClusterLayout, broker_id: int) -> dict[str, Any]:
 def describe(
     broker_id: BrokerArgument, bootstrap: BootstrapOption = None, json_output: JsonOption = False
 ) -> None:
-    """Show the log directories and partitions of a broker.
+    """Show the log directories and partitions of a broker, and the topics that fill its disks.
 
     Example:
 
@@ -130,6 +160,10 @@ def describe(
         (broker,) = layout.planner_brokers([broker_id])
         directories = admin.describe_log_directories([broker_id])[broker_id]
         is_demoted = bool(demoted_brokers(admin, [broker_id]))
+        reported = disk_forecasts(admin, [broker_id]).get(broker_id, ())
+        topics = topics_on_disks(directories, activity_of(admin, layout.topics).partitions)
+    forecasts = {directory.path: DiskForecast(directory.path) for directory in directories}
+    forecasts |= {forecast.path: forecast for forecast in reported}
     partitions: list[dict[str, Any]] = [
         {
             "topic": topic.name,
@@ -156,15 +190,17 @@ def describe(
                         "bytes": sum(directory.sizes.values()),
                         "disk_bytes": directory.total_bytes,
                         "free_bytes": directory.usable_bytes,
+                        **_forecast_json(forecasts[directory.path]),
                     }
                     for directory in directories
                 ],
                 "partitions": partitions,
+                "topics": [asdict(topic) for topic in topics],
             }
         )
         return
     print_table(
-        ["Directory", "State", "#Bytes", "#Disk", "#Free"],
+        ["Directory", "State", "#Bytes", "#Disk", "#Free", "Disk full"],
         [
             [
                 directory.path,
@@ -174,6 +210,7 @@ def describe(
                     "?" if size < 0 else bytes_text(size)
                     for size in (directory.total_bytes, directory.usable_bytes)
                 ),
+                forecast_text(forecasts[directory.path]),
             ]
             for directory in directories
         ],
@@ -191,6 +228,20 @@ def describe(
             for row in partitions
         ],
     )
+    if topics:
+        say("The topics that write the most to this broker, and then the largest:")
+        print_table(
+            ["Topic", "#Bytes/s", "#Bytes", "Directory"],
+            [
+                [
+                    topic.topic,
+                    "?" if topic.bytes_per_second is None else bytes_text(topic.bytes_per_second),
+                    bytes_text(topic.size_bytes),
+                    topic.path,
+                ]
+                for topic in topics[:SHOWN_TOPICS_MAX]
+            ],
+        )
     if is_demoted:
         suggest(_demoted_note(broker_id))
 

@@ -18,6 +18,8 @@ from ottla.cli.options.units import setting_value
 from ottla.cli.resources import topic_deletion
 from ottla.cli.resources.topic_deletion import NamesArgument
 from ottla.cli.terminal.output import note, print_json, print_table, say, suggest, visible
+lazy from ottla.client.inspection.activity import PartitionActivity, activity_of
+lazy from ottla.core.text.units import bytes_text
 
 if TYPE_CHECKING:
     from ottla.client.admin import Admin
@@ -197,6 +199,8 @@ def describe(
 ) -> None:
     """Show the partitions of topics with their leaders, replicas, offsets and settings.
 
+    The size is that on the leader's disk. The rates are the writes of the last 10 to 20 seconds.
+
     Examples:
 
       ottla topic describe orders
@@ -207,6 +211,7 @@ def describe(
 
     with common.admin(bootstrap) as admin:
         topics = with_known_moves(admin, admin.describe_topics(names))
+        activity = activity_of(admin, topics)
         details = [
             (topic, _offset_bounds(admin, topic), _topic_overrides(admin, topic))
             for topic in topics
@@ -216,6 +221,7 @@ def describe(
             for topic in topics
             if (topic_mirror := admin.mirror_of(topic.name))
         }
+    figures = {(row.topic, row.partition): row for row in activity.partitions}
     if json_output:
         print_json(
             [
@@ -224,7 +230,11 @@ def describe(
                     "configs": {entry.name: entry.value for entry in configs},
                     **({"mirror": asdict(mirrors[topic.name])} if topic.name in mirrors else {}),
                     "partitions": [
-                        _partition_json(partition, ends.get(partition.index))
+                        _partition_json(
+                            partition,
+                            ends.get(partition.index),
+                            figures[topic.name, partition.index],
+                        )
                         for partition in topic.partitions
                     ],
                 }
@@ -239,7 +249,10 @@ def describe(
         for entry in configs:
             say(visible(f"  {entry.name}={entry.value}"))
         print_table(
-            ["#Partition", "#Leader", "Replicas", "In sync", "#Begins", "#Ends"],
+            [
+                *("#Partition", "#Leader", "Replicas", "In sync", "#Begins", "#Ends"),
+                *("#Size", "#Records/s", "#Bytes/s"),
+            ],
             [
                 [
                     str(partition.index),
@@ -247,10 +260,14 @@ def describe(
                     _broker_ids_text(partition.replicas),
                     _broker_ids_text(partition.isr),
                     *(str(end) for end in ends.get(partition.index, ("?", "?"))),
+                    *_activity_cells(figures[topic.name, partition.index]),
                 ]
                 for partition in topic.partitions
             ],
         )
+    if activity.failures:
+        broker_id, reason = min(activity.failures.items())
+        note(f"Sizes and rates with a '?' are unknown. Broker {broker_id} reported none: {reason}")
 
 
 @app.command(name="add-partitions")
@@ -394,6 +411,13 @@ def _health_text(topic: TopicDescription) -> str:
     return "in sync"
 
 
+def _activity_cells(row: PartitionActivity) -> tuple[str, str, str]:
+    if row.size_bytes is None or row.records_per_second is None or row.bytes_per_second is None:
+        return "?", "?", "?"
+    records = f"{row.records_per_second:,.1f}"
+    return bytes_text(row.size_bytes), records, bytes_text(row.bytes_per_second)
+
+
 def _offset_bounds(
     admin: Admin, topic: TopicDescription
 ) -> dict[int, tuple[int | None, int | None]]:
@@ -434,7 +458,9 @@ def _topic_json(topic: TopicDescription) -> dict[str, Any]:
 
 
 def _partition_json(
-    partition: PartitionDescription, ends: tuple[int | None, int | None] | None
+    partition: PartitionDescription,
+    ends: tuple[int | None, int | None] | None,
+    activity: PartitionActivity,
 ) -> dict[str, Any]:
     first, last = ends or (None, None)
     return {
@@ -445,4 +471,7 @@ def _partition_json(
         "isr": list(partition.isr),
         "log_start_offset": first,
         "end_offset": last,
+        "size_bytes": activity.size_bytes,
+        "records_per_second": activity.records_per_second,
+        "bytes_per_second": activity.bytes_per_second,
     }

@@ -7,6 +7,7 @@ in the last 10 to 20 seconds, and their bytes as stored. Copies to other replica
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
@@ -23,6 +24,8 @@ if TYPE_CHECKING:
 
 BROKER_TIMEOUT_MS: Final = 3_000
 """How long a broker may take before its figures count as unknown."""
+_NAMED_TOPICS_MAX: Final = 100
+"""More names may not fit into a call's arguments, so the brokers are asked for all topics."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,12 +78,13 @@ def describe_activity(
 
 def activity_of(admin: Admin, topics: Sequence[TopicDescription]) -> ClusterActivity:
     """Return the activity of topics that were just described. Sends one request to each leader."""
+    names = tuple(topic.name for topic in topics)
     leader_ids = {partition.leader_id for topic in topics for partition in topic.partitions}
     reports, failures = ask_brokers(
         admin.cluster,
         (leader_id for leader_id in leader_ids if leader_id is not None),
         table.LOGS_ACTIVITY,
-        ActivityQuestion((topics[0].name,) if len(topics) == 1 else None),
+        ActivityQuestion(names if len(names) <= _NAMED_TOPICS_MAX else None),
     )
     reported = {
         (row.topic, row.partition, row.leader_id): row
@@ -148,7 +152,11 @@ def ask_brokers[Result](
         except OttlaError as error:
             failures[broker_id] = str(error)
 
-    cluster.for_brokers(sorted(broker_ids), ask)
+    ids = sorted(broker_ids)
+    if any(broker_id not in cluster.brokers for broker_id in ids):
+        with suppress(OttlaError):  # `ask` reports the brokers whose addresses are still missing
+            cluster.metadata([])
+    cluster.for_brokers(ids, ask)
     return results, failures
 
 

@@ -18,7 +18,7 @@ from ottla.core.health.standing import IsolationStatus
 from ottla.core.reassignment.planner import Change
 from ottla.core.security.acls import Operation
 from ottla.protocol.calls import backup, lookups, mirror, mirror_switch, moves, scrub, user
-from ottla.protocol.calls.activity import ActivityQuestion, LeaderActivity
+from ottla.protocol.calls.activity import ActivityQuestion, DiskForecast, LeaderActivity
 from ottla.protocol.calls.call import Call, NoArguments, Source
 from ottla.protocol.calls.clients import BrokerClients
 from ottla.protocol.calls.clock import ClockStatus
@@ -319,6 +319,14 @@ LOGS_ACTIVITY: Final = Call(
     None,
     changes=False,
     other_rights="DESCRIBE on a topic, to see that topic",
+    reads_from=Source.BROKER,
+)
+LOGS_FORECAST: Final = Call(
+    "/logs/forecast",
+    NoArguments,
+    tuple[DiskForecast, ...],
+    DESCRIBE,
+    changes=False,
     reads_from=Source.BROKER,
 )
 LOGS_GAPS: Final = Call(

@@ -6,6 +6,8 @@ import pytest
 
 from ottla.cli.options import common
 from ottla.client.configs import ResourceKind
+from ottla.client.inspection import activity, disk_forecasts
+from ottla.protocol.calls.activity import DiskForecast, DiskTrend, LeaderActivity
 from tests.support.client.command_line import CommandLine
 from tests.support.client.moving_cluster import MovingCluster
 
@@ -16,7 +18,38 @@ def cluster(monkeypatch: pytest.MonkeyPatch) -> MovingCluster:
     for index in range(4):
         cluster.add("t", index, tuple((index + n) % 4 + 1 for n in range(3)), 1_000)
     monkeypatch.setattr(common, "admin", lambda bootstrap: cluster)
+    monkeypatch.setattr(cluster, "cluster", None, raising=False)
+    for module in (activity, disk_forecasts):
+        monkeypatch.setattr(module, "ask_brokers", lambda *_: ({}, {}))
     return cluster
+
+
+UNKNOWN = {"disk_trend": "unknown", "disk_full_in_ms": None, "disk_growth_bytes_per_second": None}
+
+
+def test_the_list_shows_the_disk_of_each_broker_that_is_full_first(ottla, cluster, monkeypatch):
+    steady = DiskForecast("/a", DiskTrend.NOT_GROWING)
+    soon, later = (DiskForecast("/b", DiskTrend.GROWING, ms, 9) for ms in (7_500_000, 10**12))
+    reports = {1: (steady, later, soon), 2: (steady,), 3: (steady, DiskForecast("/b"))}
+    monkeypatch.setattr(disk_forecasts, "ask_brokers", lambda *_: (reports, {4: "it is old"}))
+    done = ottla("broker", "list")
+    texts = [line.partition("kB")[2].strip() for line in done.lines[2:6]]
+    assert texts == ["in 2 h 05 min", "not growing", "unknown", "unknown"]
+    assert done.text.count("'ottla broker describe") == done.text.count("describe 1'") == 1
+    rows = ottla("broker", "list", "--json").json
+    assert [row["disk_full_in_ms"] for row in rows] == [7_500_000, None, None, None]
+
+
+def test_a_follower_names_the_topic_that_fills_its_disk(ottla, cluster, monkeypatch):
+    cluster.add("runaway", 0, (1, 2, 3), 10)
+    cluster.add("runaway", 1, (1, 3, 4), 10)
+    report = LeaderActivity(("runaway",) * 2, (0, 1), (10, 10), (1.0, 1.0), (500.0, 70.0))
+    monkeypatch.setattr(activity, "ask_brokers", lambda *_: ({1: report}, {}))
+    assert ottla("broker", "describe", "2", "--json").json["topics"] == [
+        {"topic": "runaway", "path": "/logs", "size_bytes": 10, "bytes_per_second": 500},
+        {"topic": "t", "path": "/logs", "size_bytes": 3_000, "bytes_per_second": None},
+    ]
+    assert ottla("broker", "describe", "2").lines[-2].split()[:3] == ["runaway", "500", "B"]
 
 
 def test_brokers_are_listed_with_what_they_hold(ottla: CommandLine, cluster: MovingCluster) -> None:
@@ -31,6 +64,7 @@ def test_brokers_are_listed_with_what_they_hold(ottla: CommandLine, cluster: Mov
         "bytes": 3_000,
         "demoted": False,
         "drained": False,
+        **UNKNOWN,
     }
     cluster.dead.add(4)
     done = ottla("broker", "list")
@@ -48,6 +82,7 @@ def test_a_broker_is_described(ottla: CommandLine, cluster: MovingCluster) -> No
             "bytes": 3_000,
             "disk_bytes": 10_000,
             "free_bytes": 5_000,
+            **UNKNOWN,
         }
     ]
     assert [(one["partition"], one["leads"]) for one in found["partitions"]] == [

@@ -2,8 +2,10 @@ from __future__ import annotations
 
 import pytest
 
+from ottla.client.inspection import activity
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.api import ApiKey
+from ottla.protocol.calls.activity import LeaderActivity
 from ottla.protocol.extensions.deleted_topics import UndeletableTopic
 from ottla.record.build import build_batch
 from tests.support.client.command_line import CommandLine
@@ -94,9 +96,10 @@ def test_describe(ottla: CommandLine) -> None:
     assert done.code == 0
     assert done.lines[:2] == ["Topic orders: in sync", "  retention.ms=5"]
     assert [line.split() for line in done.lines[4:]] == [
-        ["0", "1", "1,", "2,", "3", "1,", "2,", "3", "0", "0"],
-        ["1", "2", "1,", "2,", "3", "1,", "2,", "3", "0", "7"],
+        ["0", "1", "1,", "2,", "3", "1,", "2,", "3", "0", "0", "?", "?", "?"],
+        ["1", "2", "1,", "2,", "3", "1,", "2,", "3", "0", "7", "?", "?", "?"],
     ]
+    assert "Broker 1 reported none" in done.errors
     (described,) = ottla("topic", "describe", "orders", "--json").json
     assert described["configs"] == {"retention.ms": "5"}
     assert described["partitions"][1] == {
@@ -107,14 +110,31 @@ def test_describe(ottla: CommandLine) -> None:
         "isr": [1, 2, 3],
         "log_start_offset": 0,
         "end_offset": 7,
+        "size_bytes": None,
+        "records_per_second": None,
+        "bytes_per_second": None,
     }
+
+
+def test_describe_shows_the_size_and_the_rate_that_each_leader_reports(ottla, monkeypatch):
+    ottla.kafka.create("orders", 2)
+    report = LeaderActivity(("orders",) * 2, (0, 1), (87_000_000, 5), (1500.0, 1.0), (2e6, 1.0))
+    monkeypatch.setattr(activity, "ask_brokers", lambda *_: ({1: report}, {2: "it is down"}))
+    done = ottla("topic", "describe", "orders")
+    assert [line.split()[10:] for line in done.lines[-2:]] == [
+        ["87.0", "MB", "1,500.0", "2.0", "MB"],
+        ["?", "?", "?"],  # broker 1 does not lead this partition
+    ]
+    assert "Broker 2 reported none: it is down" in done.errors
+    hot, _ = ottla("topic", "describe", "orders", "--json").json[0]["partitions"]
+    assert (hot["size_bytes"], hot["records_per_second"]) == (87_000_000, 1500)
 
 
 def test_describe_without_a_leader(ottla: CommandLine) -> None:
     ottla.kafka.create("orders", 1)
     ottla.kafka.down.add(1)
     assert ottla("topic", "describe", "orders").lines[-1].split() == [
-        *("0", "none", "1,", "2,", "3", "2,", "3", "?", "?"),
+        *("0", "none", "1,", "2,", "3", "2,", "3", "?", "?", "?", "?", "?"),
     ]
 
 
