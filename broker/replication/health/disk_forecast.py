@@ -20,6 +20,10 @@ from storage.directories.space_history import HISTORY_MS, SILENCE_MS_MAX, SpaceS
 
 SHORT_WINDOWS_MS: Final = (120_000, 300_000, 900_000, 1_800_000)
 HISTORY_MS_MIN: Final = SHORT_WINDOWS_MS[0]
+NOISE_DIVISOR: Final = 4
+"""A rise of at most a quarter of the largest release is noise. The samples miss the tips of the
+teeth, and retention deletes only whole segments.
+"""
 HORIZON_FACTOR: Final = 100
 """A part of the hour predicts at most this many times its own length."""
 
@@ -38,7 +42,10 @@ def forecast_of(path: str, samples: Sequence[SpaceSample]) -> DiskForecast:
     largest_release = max(releases, default=0)
     is_saw_tooth = sum(2 * release >= largest_release for release in releases) > 1
     trusted: list[_Growth] = []
-    is_in_doubt = False
+    # A disk whose use has just reached a new peak may be growing, even if no window shows it.
+    older = samples[: len(samples) * 2 // 3]
+    new_peak_bytes = min(sample.left_bytes for sample in older) - newest.left_bytes
+    is_in_doubt = new_peak_bytes > largest_release // NOISE_DIVISOR
     for window_ms in (*(ms for ms in SHORT_WINDOWS_MS if ms < history_ms), history_ms):
         # The window begins with the last sample that is at least `window_ms` old.
         start = sum(newest.time_ms - sample.time_ms >= window_ms for sample in samples) - 1
@@ -77,8 +84,7 @@ def _growth(window: Sequence[SpaceSample]) -> _Growth | None:
     first = [sample.left_bytes for sample in window[:-shift]]
     second = [sample.left_bytes for sample in window[shift:]]
     grown_bytes = min(min(first) - min(second), max(first) - max(second))
-    # The samples miss the tips of the teeth, and retention deletes only whole segments.
-    if grown_bytes <= max(_releases(window), default=0) // 4:
+    if grown_bytes <= max(_releases(window), default=0) // NOISE_DIVISOR:
         return None
     elapsed_ms = window[shift].time_ms - window[0].time_ms
     # The disk is first full at the tip of a tooth, not at the present use.

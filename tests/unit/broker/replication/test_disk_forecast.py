@@ -94,7 +94,13 @@ def test_a_runaway_producer_shows_within_minutes_after_a_quiet_hour(teeth):
 def test_one_large_file_is_not_growth():
     disk = Disk(lambda second: 40 * GB * (second > 600))
     disk.after(5 * MINUTE)
-    assert {disk.after(20).trend for _ in range(200)} == {DiskTrend.NOT_GROWING}
+    assert {disk.after(20).full_in_ms for _ in range(200)} == {None}
+    assert disk.after(1).trend == DiskTrend.NOT_GROWING
+
+
+def test_a_disk_at_a_new_peak_is_not_called_steady_because_other_programs_free_space():
+    used_mb = (124, 93, 93, 0, 13, 36, 87, 140, 81, 208, 308, 369, 369)
+    assert Disk(lambda second: used_mb[second // 10] * MB).after(130).trend != DiskTrend.NOT_GROWING
 
 
 def test_deleting_a_topic_does_not_hide_that_the_disk_still_fills():
