@@ -6,7 +6,7 @@ from operator import attrgetter
 from typing import Final
 
 from broker.web.console.page import PageDeclaration, PageRequest, TemplateView
-from ottla.client.administration.clients import busiest_clients
+from ottla.client.inspection.clients import busiest_clients
 from ottla.protocol.calls.clients import REPORTED_CLIENTS_MAX
 
 CLIENTS_PER_PAGE: Final = 50

@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Final
 
 from ottla.client.errors import AuthenticationError, sentence
 from ottla.core.errors import ErrorCode, OttlaError, ProtocolError
-lazy from ottla.client.administration.clients import busiest_clients
 lazy from ottla.client.inspection.activity import describe_activity
+lazy from ottla.client.inspection.clients import busiest_clients
 lazy from ottla.client.model import IsolationLevel
 lazy from ottla.protocol.calls.clients import REPORTED_CLIENTS_MAX
 lazy from ottla.tools.search.hot_keys import SAMPLE_RECORDS, sample_keys

@@ -27,7 +27,7 @@ _LOCAL_OR_REMOTE_COMMANDS: Final = frozenset({"status", "doctor", "console", "re
 _CONNECTING_COMMANDS: Final = frozenset(
     {"topic", "group", "txn", "produce", "consume", "dlt", "backup", "config", "quota", "user"}
     | {"acl", "broker", "reassign", "leader", "quorum", "upgrade", "scrub", "clock", "healing"}
-    | {"mirror", "audit"}
+    | {"mirror", "audit", "top"}
 )
 _QUOTED_COMMAND_PATTERN: Final = re.compile(r"(?<=')ottla [a-z][^'\n]*(?=')")
 

@@ -5,8 +5,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from ottla.client.administration import clients
 from ottla.client.errors import ConnectionLostError, UnsupportedApiError
+from ottla.client.inspection import clients
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.calls.clients import BrokerClients, ClientRow, merge_reports
 
