@@ -54,9 +54,9 @@ def test_every_name_stays_text_in_one_line(name: str) -> None:
 
 
 def test_the_manual_describes_each_key_in_order() -> None:
-    full = dataclasses.replace(ENTRY, error=7, reason="r", mechanism="m", change={"a": 1}).line(
-        0, 1, count=2
-    )
+    full = dataclasses.replace(
+        ENTRY, error=7, reason="r", attempted_user="u", mechanism="m", change={"a": 1}
+    ).line(0, 1, count=2)
     page = (Path(__file__).parents[5] / "docs/operate/audit-log.md").read_text("utf-8")
     table = page.partition("## Fields")[2].partition("\n\nFields without")[0]
     names = [name for row in re.findall(r"^\| (`.*?`) \|", table, re.M) for name in row.split(", ")]
