@@ -31,7 +31,9 @@ def _as_before(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
         if name.startswith("OTTLA_"):
             monkeypatch.delenv(name)
     handler = signal.getsignal(signal.SIGTERM)
+    umask = os.umask(0o022)  # --format changes the mask of the whole process
     yield
+    os.umask(umask)
     signal.signal(signal.SIGTERM, handler)
 
 

@@ -80,7 +80,8 @@ def test_a_failed_export_keeps_the_existing_file(ottla, tmp_path, monkeypatch, c
 
 def test_an_export_keeps_a_link_and_a_mode_and_replaces_no_pipe(ottla, tmp_path):
     file, link, pipe = tmp_path / "file", tmp_path / "link", tmp_path / "pipe"
-    file.touch(0o640)
+    file.touch()
+    file.chmod(0o640)
     link.symlink_to(file)
     os.mkfifo(pipe)
     assert ottla(*EXPORT, "readers", "--output", str(link)).code == 0
