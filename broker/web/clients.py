@@ -91,6 +91,9 @@ class LocalBrokerFirstCluster(Cluster):
     Another broker might not have applied the user's latest change yet, and a page would omit it.
     """
 
+    parallel_calls_max = 1
+    """All connections share one `Exchange`, in which a thread would consume another's reply."""
+
     def __init__(self, options: ClientOptions) -> None:
         super().__init__(PLACEHOLDER_BOOTSTRAP_ADDRESS, options)
 

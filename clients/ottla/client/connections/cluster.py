@@ -116,6 +116,9 @@ def parse_bootstrap(text: str) -> list[Address]:
 class Cluster(ClientContext):
     """The connections and metadata of one client. Only one thread may use it."""
 
+    parallel_calls_max = 32
+    """How many threads `ask_brokers` may use at once, each with the connection to one broker."""
+
     def __init__(self, bootstrap: str, options: ClientOptions) -> None:
         self.options = options
         self.bootstrap = parse_bootstrap(bootstrap)

@@ -7,23 +7,17 @@ in the last 10 to 20 seconds, and their bytes as stored. Copies to other replica
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from contextlib import suppress
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
-from ottla.client.administration.calls import ProbeLostError, send_call
-from ottla.client.connections.cluster import Cluster
-from ottla.core.errors import OttlaError
+from ottla.client.inspection.broker_calls import ask_brokers
 from ottla.protocol.calls import table
 from ottla.protocol.calls.activity import ActivityQuestion, LeaderActivity
-from ottla.protocol.calls.call import Call
 
 if TYPE_CHECKING:
     from ottla.client.admin import Admin
     from ottla.client.model import TopicDescription
 
-BROKER_TIMEOUT_MS: Final = 3_000
-"""How long a broker may take before its figures count as unknown."""
 _NAMED_TOPICS_MAX: Final = 100
 """More names may not fit into a call's arguments, so the brokers are asked for all topics."""
 
@@ -80,7 +74,7 @@ def activity_of(admin: Admin, topics: Sequence[TopicDescription]) -> ClusterActi
     """Return the activity of topics that were just described. Sends one request to each leader."""
     names = tuple(topic.name for topic in topics)
     leader_ids = {partition.leader_id for topic in topics for partition in topic.partitions}
-    reports, failures = ask_brokers(
+    reports, errors = ask_brokers(
         admin.cluster,
         (leader_id for leader_id in leader_ids if leader_id is not None),
         table.LOGS_ACTIVITY,
@@ -97,6 +91,7 @@ def activity_of(admin: Admin, topics: Sequence[TopicDescription]) -> ClusterActi
         rows = [reported.get(key) or PartitionActivity(*key) for key in keys]
         totals.append(total_of(topic.name, rows))
         partitions += rows
+    failures = {leader_id: str(error) for leader_id, error in errors.items()}
     return ClusterActivity(ranked(totals), ranked(partitions), failures)
 
 
@@ -122,42 +117,6 @@ def ranked[Row: (TopicActivity, PartitionActivity)](rows: Iterable[Row]) -> tupl
         return row.size_bytes is None, -(row.bytes_per_second or 0), -(row.size_bytes or 0)
 
     return tuple(sorted(rows, key=rank))
-
-
-def ask_brokers[Result](
-    cluster: Cluster, broker_ids: Iterable[int], call: Call[Any, Result], arguments: object
-) -> tuple[dict[int, Result], dict[int, str]]:
-    """Send a call to each broker. Return the results, and the reasons of the brokers that failed.
-
-    There are no retries, so a broker that is down does not hold up the figures of the others.
-    """
-    results: dict[int, Result] = {}
-    failures: dict[int, str] = {}
-
-    def send(broker_id: int) -> Result:
-        return send_call(
-            cluster.connection(broker_id, BROKER_TIMEOUT_MS),
-            call,
-            arguments,
-            timeout_ms=BROKER_TIMEOUT_MS,
-            if_unknown="it runs Apache Kafka or an earlier release of Ottla",
-        )
-
-    def ask(broker_id: int) -> None:
-        try:
-            try:
-                results[broker_id] = send(broker_id)
-            except ProbeLostError:  # a new connection uses the call's old form
-                results[broker_id] = send(broker_id)
-        except OttlaError as error:
-            failures[broker_id] = str(error)
-
-    ids = sorted(broker_ids)
-    if any(broker_id not in cluster.brokers for broker_id in ids):
-        with suppress(OttlaError):  # `ask` reports the brokers whose addresses are still missing
-            cluster.metadata([])
-    cluster.for_brokers(ids, ask)
-    return results, failures
 
 
 def _rows(leader_id: int, report: LeaderActivity) -> Iterable[PartitionActivity]:

@@ -2,21 +2,17 @@
 
 from __future__ import annotations
 
-from concurrent.futures import ThreadPoolExecutor
-from functools import partial
 from typing import Final
 
 from ottla.client.admin import Admin
-from ottla.client.administration.calls import ProbeLostError, send_call
-from ottla.client.connections.cluster import Cluster
 from ottla.client.errors import AuthenticationError
+from ottla.client.inspection.broker_calls import ask_brokers, registered_broker_ids
 from ottla.core.errors import ErrorCode, OttlaError, ProtocolError
 from ottla.protocol.calls import table
 from ottla.protocol.calls.call import NoArguments
-from ottla.protocol.calls.clients import BrokerClients, BusiestClients, merge_reports
+from ottla.protocol.calls.clients import BusiestClients, merge_reports
 
 _BROKER_TIMEOUT_MS: Final = 5_000
-_PARALLEL_CALLS_MAX: Final = 32
 
 
 def busiest_clients(admin: Admin, limit: int = 20) -> BusiestClients:
@@ -26,45 +22,27 @@ def busiest_clients(admin: Admin, limit: int = 20) -> BusiestClients:
     CLUSTER_AUTHORIZATION_FAILED without the right DESCRIBE on the cluster.
     """
     cluster = admin.cluster
-    registered = admin.describe_cluster(include_fenced=True).brokers
+    registered_ids = registered_broker_ids(admin)
     cluster.retry("finding the brokers", lambda: cluster.metadata([]))
-    broker_ids = sorted({*(broker.broker_id for broker in registered), *cluster.brokers})
-    # The calls run in parallel, so that several slow brokers cost only one time-out.
-    with ThreadPoolExecutor(_PARALLEL_CALLS_MAX) as pool:
-        results = pool.map(partial(_report_or_reason, cluster), broker_ids)
-        by_broker = dict(zip(broker_ids, results, strict=True))
-    return merge_reports(
-        [result for result in by_broker.values() if isinstance(result, BrokerClients)],
-        {broker_id: result for broker_id, result in by_broker.items() if isinstance(result, str)},
-        limit,
+    reports, errors = ask_brokers(
+        cluster,
+        cluster.brokers,
+        table.CLIENTS_BUSIEST,
+        NoArguments(),
+        timeout_ms=_BROKER_TIMEOUT_MS,
+        if_unknown="the broker runs an older release, which does not report its clients",
     )
+    for error in errors.values():
+        if _is_refusal(error):
+            raise error
+    reasons = {
+        broker_id: str(errors.get(broker_id, "the broker is stopped or fenced"))
+        for broker_id in sorted((registered_ids | errors.keys()) - reports.keys())
+    }
+    return merge_reports([*reports.values()], reasons, limit)
 
 
-def _report_or_reason(cluster: Cluster, broker_id: int) -> BrokerClients | str:
-    """Return a broker's report, or the reason why there is none."""
-    if broker_id not in cluster.brokers:
-        return "the broker is stopped or fenced"
-
-    def attempt() -> BrokerClients:
-        return send_call(
-            cluster.connection(broker_id, _BROKER_TIMEOUT_MS),
-            table.CLIENTS_BUSIEST,
-            NoArguments(),
-            timeout_ms=_BROKER_TIMEOUT_MS,
-            if_unknown="the broker runs an older release, which does not report its clients",
-        )
-
-    try:
-        try:
-            return attempt()
-        except ProbeLostError:
-            return attempt()
-    except AuthenticationError:
-        raise
-    except OttlaError as error:
-        if (
-            isinstance(error, ProtocolError)
-            and error.code is ErrorCode.CLUSTER_AUTHORIZATION_FAILED
-        ):
-            raise
-        return str(error)
+def _is_refusal(error: OttlaError) -> bool:
+    if isinstance(error, AuthenticationError):
+        return True
+    return isinstance(error, ProtocolError) and error.code is ErrorCode.CLUSTER_AUTHORIZATION_FAILED

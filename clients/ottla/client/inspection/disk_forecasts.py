@@ -7,7 +7,8 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
-from ottla.client.inspection.activity import PartitionActivity, ask_brokers
+from ottla.client.inspection.activity import PartitionActivity
+from ottla.client.inspection.broker_calls import ask_brokers
 from ottla.core.text.units import duration_text
 from ottla.protocol.calls import table
 from ottla.protocol.calls.activity import DiskForecast, DiskTrend

@@ -1,12 +1,17 @@
 """The sum of the brokers' busiest clients, and the brokers that are missing from it."""
 
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
+from threading import Barrier
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 
+from broker.web.clients import LocalBrokerFirstCluster
+from ottla.client.connections.cluster import Cluster
 from ottla.client.errors import ConnectionLostError, UnsupportedApiError
-from ottla.client.inspection import clients
+from ottla.client.inspection import broker_calls, clients
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.calls.clients import BrokerClients, ClientRow, merge_reports
 
@@ -15,12 +20,13 @@ SHOP = ClientRow(
 )
 
 
-def ask(monkeypatch, send_call):
+def ask(monkeypatch, send_call, kind=Cluster):
     """Ask a cluster whose brokers 1 to 4 run, and whose broker 5 is fenced."""
-    monkeypatch.setattr(clients, "send_call", send_call)
+    monkeypatch.setattr(broker_calls, "send_call", send_call)
     cluster = SimpleNamespace(
         brokers={1, 2, 3, 4}, retry=lambda *_: None, connection=lambda broker_id, _: broker_id
     )
+    cluster.parallel_calls_max = kind.parallel_calls_max
     description = SimpleNamespace(brokers=[SimpleNamespace(broker_id=5)])
     admin = SimpleNamespace(cluster=cluster, describe_cluster=lambda include_fenced: description)
     return clients.busiest_clients(admin)
@@ -41,6 +47,35 @@ def test_an_older_broker_and_one_that_is_down_are_named_and_the_others_summed(mo
         4: "no response",
         5: "the broker is stopped or fenced",
     }
+
+
+def test_no_broker_waits_for_the_response_of_another(monkeypatch):
+    all_are_asked = Barrier(4)
+
+    def send_call(*_, **__):
+        all_are_asked.wait(timeout=30)
+        return BrokerClients(seconds=10, clients=(SHOP,))
+
+    assert ask(monkeypatch, send_call).clients[0].connections == 4
+
+
+def test_the_console_asks_from_one_thread_because_its_connections_share_their_replies(monkeypatch):
+    pools = Mock(wraps=ThreadPoolExecutor)
+    monkeypatch.setattr(broker_calls, "ThreadPoolExecutor", pools)
+    report = BrokerClients(seconds=10, clients=(SHOP,))
+    result = ask(monkeypatch, lambda *_, **__: report, LocalBrokerFirstCluster)
+    assert result.clients[0].connections == 4
+    pools.assert_called_once_with(1)
+
+
+def test_a_cluster_that_cannot_list_fenced_brokers_lists_the_others():
+    def describe_cluster(include_fenced=False):
+        if include_fenced:
+            raise ValueError("version 1 has no such field")
+        return SimpleNamespace(brokers=[SimpleNamespace(broker_id=1)])
+
+    admin = SimpleNamespace(describe_cluster=describe_cluster)
+    assert broker_calls.registered_broker_ids(admin) == {1}
 
 
 def test_a_missing_right_is_an_error_and_not_an_empty_list(monkeypatch):
