@@ -79,10 +79,11 @@ class MovingCluster:
     def withdraw_goals(self, topics: Sequence[str], *, validate_only: bool) -> list[Goal]:
         return []
 
-    def describe_cluster(self) -> ClusterDescription:
+    def describe_cluster(self, *, include_fenced: bool = False) -> ClusterDescription:
         described = tuple(
             BrokerDescription(b, "host", 9000 + b, f"rack-{b}", b in self.dead)
             for b in sorted(self.brokers)
+            if include_fenced or b not in self.dead
         )
         return ClusterDescription("cluster", 1, described)
 

@@ -20,14 +20,16 @@ from ottla.cli.options import common
 from ottla.cli.options.common import BootstrapOption, JsonOption
 from ottla.cli.options.names import NamesOption, print_names
 from ottla.cli.options.safeguards import DryRunOption, ExecuteOption, is_executed
-from ottla.cli.terminal.output import print_json, print_table, say, suggest
+from ottla.cli.terminal.output import note, print_json, print_table, say, suggest
 lazy from ottla.client.inspection.activity import activity_of
+lazy from ottla.client.inspection.broker_calls import registered_broker_ids
 lazy from ottla.client.inspection.disk_forecasts import (
     disk_forecasts,
     forecast_text,
     most_urgent,
     topics_on_disks,
 )
+lazy from ottla.core.text.units import bytes_text
 lazy from ottla.protocol.calls.activity import DiskForecast
 
 if TYPE_CHECKING:
@@ -35,6 +37,7 @@ if TYPE_CHECKING:
     from ottla.client.model import PartitionDescription
 
 SHOWN_TOPICS_MAX: Final = 10
+SHOWN_PARTITIONS_MAX: Final = 20
 SOON_FULL_MS: Final = 7 * 86_400_000
 """If a disk is full within this time, the list names the command that shows the cause."""
 
@@ -66,13 +69,15 @@ def list_brokers(
     from ottla.cli.moves.cluster_layout import layout_of
     from ottla.client.connections.connection import Address
     from ottla.client.inspection.demotion import demoted_brokers
-    from ottla.core.text.units import bytes_text
 
     with common.admin(bootstrap) as admin:
         layout = layout_of(admin)
         demoted = demoted_brokers(admin, layout.live_ids)
         controller_id = admin.describe_cluster().controller_id
         forecasts = {} if names_only else disk_forecasts(admin, layout.live_ids)
+        stopped_ids = registered_broker_ids(admin).difference(layout.live_ids)
+    for broker_id in sorted(stopped_ids):
+        note(f"warning: broker {broker_id} is stopped or fenced, so the list leaves it out.")
     urgent = {broker_id: most_urgent(forecasts.get(broker_id, ())) for broker_id in layout.live_ids}
     rows = [
         {
@@ -153,7 +158,6 @@ def describe(
     """
     from ottla.cli.moves.cluster_layout import layout_of
     from ottla.client.inspection.demotion import demoted_brokers
-    from ottla.core.text.units import bytes_text
 
     with common.admin(bootstrap) as admin:
         layout = layout_of(admin)
@@ -215,19 +219,6 @@ def describe(
             for directory in directories
         ],
     )
-    print_table(
-        ["Topic", "#Partition", "Role", "In sync", "#Bytes"],
-        [
-            [
-                row["topic"],
-                str(row["partition"]),
-                "leader" if row["leads"] else "follower",
-                "yes" if row["in_sync"] else "no",
-                bytes_text(row["bytes"]),
-            ]
-            for row in partitions
-        ],
-    )
     if topics:
         say("The topics that write the most to this broker, and then the largest:")
         print_table(
@@ -242,8 +233,32 @@ def describe(
                 for topic in topics[:SHOWN_TOPICS_MAX]
             ],
         )
+    _print_partitions(partitions)
     if is_demoted:
         suggest(_demoted_note(broker_id))
+
+
+def _print_partitions(partitions: list[dict[str, Any]]) -> None:
+    """Print a broker's partitions. A long list is cut, so that the other tables stay in view."""
+    if len(partitions) > SHOWN_PARTITIONS_MAX:
+        say(
+            f"{SHOWN_PARTITIONS_MAX} of {len(partitions):,} partitions, those out of sync and then "
+            "the largest (--json has all):"
+        )
+        partitions = sorted(partitions, key=lambda row: (row["in_sync"], -row["bytes"]))
+    print_table(
+        ["Topic", "#Partition", "Role", "In sync", "#Bytes"],
+        [
+            [
+                row["topic"],
+                str(row["partition"]),
+                "leader" if row["leads"] else "follower",
+                "yes" if row["in_sync"] else "no",
+                bytes_text(row["bytes"]),
+            ]
+            for row in partitions[:SHOWN_PARTITIONS_MAX]
+        ],
+    )
 
 
 @app.command()

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Final
 import typer
 
 from ottla.cli.terminal.output import note
-from ottla.core.errors import ConfigError, OttlaError
+from ottla.core.errors import ConfigError, ErrorCode, OttlaError, ProtocolError
 
 if TYPE_CHECKING:
     from ottla.client.admin import Admin
@@ -127,7 +127,14 @@ def layout_of(admin: Admin) -> ClusterLayout:
     cluster_description = admin.describe_cluster()
     live_brokers = tuple(broker for broker in cluster_description.brokers if not broker.fenced)
     live_ids = [broker.broker_id for broker in live_brokers]
-    ongoing = admin.list_reassignments()
+    try:
+        ongoing = admin.list_reassignments()
+    except ProtocolError as error:
+        if error.code is not ErrorCode.CLUSTER_AUTHORIZATION_FAILED:
+            raise
+        raise ProtocolError(
+            error.code, "you lack the right Describe on the cluster, which this command needs"
+        ) from error
     topics = tuple(admin.list_topics(internal=True))
     # A reassignment may have begun or ended while the topics were listed.
     ongoing += admin.list_reassignments()

@@ -7,6 +7,7 @@ import pytest
 from ottla.cli.options import common
 from ottla.client.configs import ResourceKind
 from ottla.client.inspection import activity, disk_forecasts
+from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.calls.activity import DiskForecast, DiskTrend, LeaderActivity
 from tests.support.client.command_line import CommandLine
 from tests.support.client.moving_cluster import MovingCluster
@@ -49,7 +50,33 @@ def test_a_follower_names_the_topic_that_fills_its_disk(ottla, cluster, monkeypa
         {"topic": "runaway", "path": "/logs", "size_bytes": 10, "bytes_per_second": 500},
         {"topic": "t", "path": "/logs", "size_bytes": 3_000, "bytes_per_second": None},
     ]
-    assert ottla("broker", "describe", "2").lines[-2].split()[:3] == ["runaway", "500", "B"]
+    assert ottla("broker", "describe", "2").lines[6].split()[:3] == ["runaway", "500", "B"]
+
+
+def test_the_ranking_of_topics_precedes_a_short_list_of_the_largest_partitions(ottla, cluster):
+    for index in range(63):
+        cluster.add("wide", index, (1, 2, 3), 2_000 + index)
+    lines = ottla("broker", "describe", "2").lines
+    assert lines[6].split()[0] == "wide"
+    assert lines[-23].startswith("20 of 66 partitions")
+    assert [int(line.split()[1]) for line in lines[-20:]] == [*range(62, 42, -1)]
+    assert len(ottla("broker", "describe", "2", "--json").json["partitions"]) == 66
+
+
+@pytest.mark.parametrize("options", [(), ("--json",), ("--names",)])
+def test_the_list_warns_of_a_stopped_broker(ottla, cluster, options):
+    assert ottla("broker", "list", *options).errors == ""
+    cluster.dead.add(3)
+    assert "broker 3 is stopped or fenced" in ottla("broker", "list", *options).errors
+
+
+def test_the_list_names_the_right_that_the_user_lacks(ottla, cluster, monkeypatch):
+    def refuse():
+        raise ProtocolError(ErrorCode.CLUSTER_AUTHORIZATION_FAILED, "the reassignments")
+
+    monkeypatch.setattr(cluster, "list_reassignments", refuse)
+    done = ottla("broker", "list")
+    assert (done.code, "you lack the right Describe on the cluster" in done.errors) == (1, True)
 
 
 def test_brokers_are_listed_with_what_they_hold(ottla: CommandLine, cluster: MovingCluster) -> None:
