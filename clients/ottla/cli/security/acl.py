@@ -18,7 +18,7 @@ import typer
 from ottla.cli.options import common
 from ottla.cli.options.common import BootstrapOption, JsonOption
 from ottla.cli.options.safeguards import DryRunOption, ExecuteOption, is_executed
-from ottla.cli.terminal.output import note, print_json, print_table, say, suggest, visible
+from ottla.cli.terminal.output import note_line, print_json, print_table, say_line, suggest
 from ottla.core.errors import ConfigError, ErrorCode, ProtocolError
 
 if TYPE_CHECKING:
@@ -281,7 +281,7 @@ def remove(
             ]
     for entry in () if allowing or denying else named:
         if entry.permission is AclPermission.DENY:
-            note(f"Kept, since only --deny removes it: {visible(command(entry))}")
+            note_line(f"Kept, since only --deny removes it: {command(entry)}")
     if not matches:
         raise ConfigError("no entry matches; 'ottla acl list' shows all")
     if json_output:
@@ -289,7 +289,7 @@ def remove(
             {"removed" if execute else "would_remove": [as_json(entry) for entry in matches]}
         )
     for entry in () if json_output else matches:
-        say(f"{'Removed' if execute else 'Would remove'}: {visible(command(entry))}")
+        say_line(f"{'Removed' if execute else 'Would remove'}: {command(entry)}")
 
 
 @app.command(name="test")
@@ -365,7 +365,7 @@ def decide(
         for request, decision in decisions:
             result = "allowed" if decision.is_allowed else "denied"
             reason = decision.reason if decision.acl is None else command(decision.acl)
-            say(visible(f"{result}: {question(request)} ({reason})"))
+            say_line(f"{result}: {question(request)} ({reason})")
         if rules is not None and kind == "User":
             _note_groups_changing_result(rules, decisions, groups)
     if not all(decision.is_allowed for _, decision in decisions):
@@ -408,11 +408,9 @@ def _note_groups_changing_result(
         if deciding_groups:
             names = ", ".join(deciding_groups[:GROUPS_SHOWN_MAX])
             names += ", …" if len(deciding_groups) > GROUPS_SHOWN_MAX else ""
-            note(
-                visible(
-                    f"These groups would {verb} it: {names}. If the user's token names one, "
-                    "letter by letter, add --member-of."
-                )
+            note_line(
+                f"These groups would {verb} it: {names}. If the user's token names one, "
+                "letter by letter, add --member-of."
             )
 
 
@@ -431,7 +429,7 @@ def _read_access_rules(admin: Admin) -> AccessRules | None:
         broker = admin.describe_cluster().brokers[0]
         entries = admin.describe_configs(ConfigResource(ResourceKind.BROKER, str(broker.broker_id)))
     except ProtocolError:
-        note("The settings of the brokers cannot be read: super.users is ignored.")
+        note_line("The settings of the brokers cannot be read: super.users is ignored.")
         entries = []
     settings = {entry.name: entry.value or "" for entry in entries}
     return AccessRules(
@@ -492,11 +490,11 @@ def _add_acls(acls: list[Acl], execute: bool, bootstrap: str | None, json_output
     from ottla.core.security.acl_words import as_json, command, never_matches
 
     for reason in dict.fromkeys(filter(None, map(never_matches, acls))):
-        note(f"warning: {reason}.")
+        note_line(f"warning: {reason}.")
     if execute:
         with common.admin(bootstrap) as admin:
             admin.create_acls(acls)
     if json_output:
         print_json({"added" if execute else "would_add": [as_json(entry) for entry in acls]})
     for entry in () if json_output else acls:
-        say(f"{'Added' if execute else 'Would add'}: {command(entry)}")
+        say_line(f"{'Added' if execute else 'Would add'}: {command(entry)}")

@@ -28,7 +28,7 @@ from ottla.cli.options.safeguards import (
     is_executed,
     must_ask,
 )
-from ottla.cli.terminal.output import note, print_json, print_table, say, suggest
+from ottla.cli.terminal.output import note_line, print_json, print_table, say_line, suggest, visible
 from ottla.core.errors import ConfigError, ErrorCode, OttlaError, ProtocolError
 
 if TYPE_CHECKING:
@@ -127,8 +127,8 @@ def add(
         # Here, --password-file could mean the new user's password or the password with which the
         # administrator logs in. A wrong guess would give the new user the administrator's password.
         raise typer.BadParameter(
-            f"use --new-password-file for the password of {name}, and write --password-file with "
-            "your own password before 'user'"
+            f"use --new-password-file for the password of {visible(name)}, and write "
+            "--password-file with your own password before 'user'"
         )
     execute = is_executed(dry_run, execute, by_default=True)
     mechanisms = [_parse_mechanism(text) for text in mechanism or ()] or list(ScramMechanism)
@@ -145,9 +145,11 @@ def add(
         accounts = admin.describe_accounts([name])
         exists, outcome = bool(existing_users), None
         if not exists and (fault := user_name_fault(name)):
-            raise ConfigError(fault)
+            raise ConfigError(visible(fault))
         if overlap and not exists:
-            raise ConfigError(f"there is no user '{name}' whose password --keep-old could keep")
+            raise ConfigError(
+                f"there is no user '{visible(name)}' whose password --keep-old could keep"
+            )
         if exists:
             _warn_of_kept_password(admin, name)
         if password is not None:
@@ -160,19 +162,23 @@ def add(
     if exists:
         _note_old_password(outcome, overlap)
     if name.startswith("User:"):
-        note(
+        note_line(
             f"warning: 'User:' is part of this name: the user logs in as {name}, and its rights "
             f"are those of User:{name}. You probably mean {name.removeprefix('User:')}."
         )
     for old in (
         key for existing in existing_users for key in existing.iterations if key not in mechanisms
     ):
-        note(f"{name} {'loses' if execute else 'would lose'} the password for {old.sasl_name}.")
+        note_line(
+            f"{name} {'loses' if execute else 'would lose'} the password for {old.sasl_name}."
+        )
     for account in accounts:
         if account.is_cut_off:
-            note(f"{name} is cut off, and cannot log in before {_command_hint('readmit', name)}.")
+            note_line(
+                f"{name} is cut off, and cannot log in before {_command_hint('readmit', name)}."
+            )
         if account.groups and not exists:
-            note(f"{name} is in groups already: {', '.join(account.groups)}.")
+            note_line(f"{name} is in groups already: {', '.join(account.groups)}.")
     if json_output:
         password_field = {"password": password} if generate and execute else {}
         names = [scram.sasl_name for scram in mechanisms]
@@ -187,11 +193,11 @@ def add(
         )
         return
     if not execute:
-        say(f"The password of {name} would change." if exists else f"{name} would be added.")
+        say_line(f"The password of {name} would change." if exists else f"{name} would be added.")
         return
-    say(f"Changed the password of {name}." if exists else f"Added user {name}.")
+    say_line(f"Changed the password of {name}." if exists else f"Added user {name}.")
     if generate:
-        say(f"Password: {password}")
+        say_line(f"Password: {password}")
 
 
 @app.command(name="list")
@@ -286,13 +292,16 @@ def remove(
     own_name = target.security.user if target.security else None
     with common.admin(target) as admin:
         names = [_resolve_user_name(admin, name) for name in names]
-        if own_name in names:
+        if own_name is not None and own_name in names:
             raise ConfigError(
-                f"you are logged in as '{own_name}'; log in as another administrator to remove it"
+                f"you are logged in as '{visible(own_name)}'; log in as another administrator "
+                "to remove it"
             )
         removals = plan_removals(admin.cluster, names, keep_rights=keep_rights)
         if missing := [removal.name for removal in removals if not removal.removes]:
-            raise ConfigError(f"there is no user '{missing[0]}'; 'ottla user list' shows all")
+            raise ConfigError(
+                f"there is no user '{visible(missing[0])}'; 'ottla user list' shows all"
+            )
         risks = _lockout_warnings(admin, removed=names)
         risks += [
             f"{removal.name} has no password. A certificate or an OAuth token still logs in until "
@@ -305,7 +314,7 @@ def remove(
             confirm([*details, *risks], f"Remove {', '.join(names)}")
         else:
             for line in (*details, *(f"warning: {risk}" for risk in risks)):
-                note(line)
+                note_line(line)
         for removal in removals if execute else ():
             remove_user(admin.cluster, removal)
     if json_output:
@@ -324,7 +333,7 @@ def remove(
         )
     else:
         verb = "Removed" if execute else "Would remove"
-        say(f"{verb} {', '.join(names)}.")
+        say_line(f"{verb} {', '.join(names)}.")
 
 
 def _removal_lines(removal: UserRemoval) -> list[str]:
@@ -386,9 +395,11 @@ def change_password(
     if json_output:
         print_json({"user": name, "result": "changed" if execute else None, **password_field})
         return
-    say(f"Changed the password of {name}." if execute else f"The password of {name} would change.")
+    say_line(
+        f"Changed the password of {name}." if execute else f"The password of {name} would change."
+    )
     if password_field:
-        say(f"Password: {password}")
+        say_line(f"Password: {password}")
     if execute:
         suggest("Put it into the files and programs that have the old one.")
 
@@ -459,7 +470,9 @@ def _alter_groups(
     from ottla.client.administration.accounts import alter_groups
 
     if joins and name.lower().startswith("group:"):
-        raise ConfigError(f"'{name}' names a group; the first argument is the user who joins")
+        raise ConfigError(
+            f"'{visible(name)}' names a group; the first argument is the user who joins"
+        )
     group_names = {group.removeprefix("Group:") for group in groups}
     with common.admin(bootstrap) as admin:
         account = _describe_account(admin, name)
@@ -470,9 +483,11 @@ def _alter_groups(
             risks = _lockout_warnings(admin, leaver=name, left=group_names)
             _warn_or_ask(risks, f"Take {name} out", asks=execute and must_ask(yes))
         if not joins and (unknown := sorted(group_names.difference(account.groups))):
-            note(f"warning: {name} was not in {', '.join(unknown)}.")
+            note_line(f"warning: {name} was not in {', '.join(unknown)}.")
         if joins and (with_comma := sorted(group for group in group_names if "," in group)):
-            note(f"warning: '{with_comma[0]}' is one group; separate several groups with spaces.")
+            note_line(
+                f"warning: '{with_comma[0]}' is one group; separate several groups with spaces."
+            )
         if execute:
             added, removed = (group_names, ()) if joins else ((), group_names)
             _report_unconfirmed_brokers(admin, alter_groups(admin.cluster, name, added, removed))
@@ -482,7 +497,9 @@ def _alter_groups(
     if json_output:
         print_json({"user": name, "groups": groups_after, "changed": execute})
     else:
-        say(f"{name} {'is' if execute else 'would be'} in {', '.join(groups_after) or 'no group'}.")
+        say_line(
+            f"{name} {'is' if execute else 'would be'} in {', '.join(groups_after) or 'no group'}."
+        )
 
 
 def _check_lifted_denials(admin: Admin, name: str, groups: Collection[str], *, deny: bool) -> None:
@@ -492,9 +509,9 @@ def _check_lifted_denials(admin: Admin, name: str, groups: Collection[str], *, d
 
     if not (denials := describe_group_denials(admin.cluster, groups)):
         return
-    note(f"Leaving lifts these denials for {name}:")
+    note_line(f"Leaving lifts these denials for {name}:")
     for denial in denials:
-        note(f"  {acl_words.command(denial)}")
+        note_line(f"  {acl_words.command(denial)}")
     if not deny:
         raise ConfigError(
             "lifting a denial can grant access, and needs --deny; nothing was changed"
@@ -527,7 +544,7 @@ def cut_off(
         if not (effect and (effect.connections or effect.sessions)):
             _warn_if_unknown_user(admin, account)
             if effect and effect.similar_users:
-                note(f"Still logged in: {', '.join(effect.similar_users)}. Did you mean that?")
+                note_line(f"Still logged in: {', '.join(effect.similar_users)}. Did you mean that?")
     if json_output:
         print_json(
             {
@@ -539,11 +556,11 @@ def cut_off(
             }
         )
     elif not execute:
-        say(f"Would cut off {name}.")
+        say_line(f"Would cut off {name}.")
     elif not unconfirmed:
-        say(f"Cut off {name} on all brokers.{_ended_sessions_text(effect)}")
+        say_line(f"Cut off {name} on all brokers.{_ended_sessions_text(effect)}")
     if unconfirmed:
-        note(
+        note_line(
             f"{name} is cut off, but these brokers have not confirmed it: "
             f"{', '.join(map(str, unconfirmed))}. A stopped broker applies it when it starts. One "
             "that runs may still serve the user: stop it, or run this command again."
@@ -578,9 +595,9 @@ def readmit(
     if json_output:
         print_json({"user": name, "readmitted": execute and was_cut_off})
     elif was_cut_off:
-        say(f"Readmitted {name}." if execute else f"Would readmit {name}.")
+        say_line(f"Readmitted {name}." if execute else f"Would readmit {name}.")
     else:
-        say(f"{name} is not cut off.")
+        say_line(f"{name} is not cut off.")
 
 
 def _report_unconfirmed_brokers(admin: Admin, unconfirmed: list[int]) -> None:
@@ -595,7 +612,7 @@ def _report_unconfirmed_brokers(admin: Admin, unconfirmed: list[int]) -> None:
     sentence = f"the change is stored, but these brokers have not confirmed it: {brokers}"
     if any(broker.broker_id in unconfirmed for broker in admin.describe_cluster().brokers):
         raise OttlaError(f"{sentence}; run this command again")
-    note(f"warning: {sentence}. They are stopped or fenced, and apply it when they return.")
+    note_line(f"warning: {sentence}. They are stopped or fenced, and apply it when they return.")
 
 
 def _resolve_user_name(admin: Admin, text: str) -> str:
@@ -609,7 +626,7 @@ def _resolve_user_name(admin: Admin, text: str) -> str:
     if admin.describe_users([text]) or any(
         account.groups or account.is_cut_off for account in admin.describe_accounts([text])
     ):
-        note(f"warning: this applies to the user with the name '{text}', not to '{short}'.")
+        note_line(f"warning: this applies to the user with the name '{text}', not to '{short}'.")
         return text
     return short
 
@@ -644,7 +661,7 @@ def _warn_if_unknown_user(admin: Admin, account: Account) -> None:
             "Check that it is exactly the name in the user's certificate or token, after the "
             "prefix of its issuer, if any."
         )
-    note(f"warning: {name} has no password here. {advice}")
+    note_line(f"warning: {name} has no password here. {advice}")
 
 
 def _ended_sessions_text(effect: CutOffEffect | None) -> str:
@@ -715,7 +732,7 @@ def _warn_or_ask(risks: list[str], action: str, *, asks: bool) -> None:
         confirm(risks, action)
         return
     for risk in risks:
-        note(f"warning: {risk}")
+        note_line(f"warning: {risk}")
 
 
 def _command_hint(verb: str, *names: str) -> str:
@@ -761,11 +778,11 @@ def _may_be_stored(name: str, generated: str | None, json_output: bool) -> Itera
             isinstance(error, ProtocolError) and error.code is not ErrorCode.REQUEST_TIMED_OUT
         )
         if not is_refused:
-            note(f"warning: the new password of {name} may be stored. Try to log in with it.")
+            note_line(f"warning: the new password of {name} may be stored. Try to log in with it.")
             if generated and json_output:
                 print_json({"user": name, "result": "unknown", "password": generated})
             elif generated:
-                say(f"Password: {generated}")
+                say_line(f"Password: {generated}")
         raise
 
 
@@ -774,7 +791,7 @@ def _warn_of_kept_password(admin: Admin, name: str) -> None:
     from ottla.core.text.units import time_text
 
     if remaining := old_password_time(admin.cluster, name):
-        note(
+        note_line(
             f"warning: an earlier password of {name} is kept for another "
             f"{time_text(remaining.total_seconds())}. A new password ends it and its connections "
             "at once, even with --keep-old."
@@ -787,19 +804,19 @@ def _note_old_password(outcome: PasswordResult | None, overlap: timedelta | None
 
     if outcome is None:
         if not overlap:
-            note("Programs with the old password would stop; --keep-old 24h gives them time.")
+            note_line("Programs with the old password would stop; --keep-old 24h gives them time.")
     elif not outcome.ends_connections:
-        note(
+        note_line(
             "warning: this cluster leaves the connections of the old password open. Their "
             "programs fail when they connect again."
         )
     elif outcome.old_works_for:
         time = time_text(outcome.old_works_for.total_seconds())
-        note(f"The old password works for another {time}, or until the next change.")
+        note_line(f"The old password works for another {time}, or until the next change.")
     elif overlap:
-        note("warning: this is the password that the user already had; no other one works.")
+        note_line("warning: this is the password that the user already had; no other one works.")
     else:
-        note("The connections of the old password are closed.")
+        note_line("The connections of the old password are closed.")
 
 
 def _parse_mechanism(text: str) -> ScramMechanism:
@@ -816,7 +833,9 @@ def _warn_if_not_portable(password: str) -> None:
     from ottla.client.administration.users import is_portable
 
     if not is_portable(password):
-        note("warning: Some clients cannot use this password, because of its special characters.")
+        note_line(
+            "warning: Some clients cannot use this password, because of its special characters."
+        )
 
 
 def _new_password(name: str, file: str | None, *, generate: bool) -> str:
@@ -831,10 +850,12 @@ def _new_password(name: str, file: str | None, *, generate: bool) -> str:
 
         return read_secret(file, warn_once)
     if not (sys.stdin.isatty() and sys.stderr.isatty()):
-        raise ConfigError(f"{name} needs a password: add --generate or --new-password-file FILE")
+        raise ConfigError(
+            f"{visible(name)} needs a password: add --generate or --new-password-file FILE"
+        )
     from ottla.core.text.terminal_input import ask_password
 
-    password = ask_password(f"New password of {name}: ")
+    password = ask_password(f"New password of {visible(name)}: ")
     if ask_password("The same again: ") != password:
         raise ConfigError("the two passwords differ; nothing was changed")
     return password

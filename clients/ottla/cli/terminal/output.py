@@ -71,12 +71,17 @@ def flush() -> None:
 def say(text: str) -> None:
     """Print a line of plain text to standard output.
 
-    Newlines and tabs are not escaped. Pass untrusted names through `visible` first, so that they
+    Newlines and tabs are not escaped. Use `say_line` for a text with untrusted names, so that they
     cannot add lines.
     """
     with _exit_on_broken_pipe():
         sys.stdout.write(visible(text, keep="\n\t") + "\n")
         sys.stdout.flush()
+
+
+def say_line(text: str) -> None:
+    """Print exactly one line to standard output. Newlines and tabs in names become escapes."""
+    say(visible(text))
 
 
 def suggest(text: str) -> None:
@@ -89,6 +94,11 @@ def note(text: str) -> None:
     with contextlib.suppress(OSError):
         sys.stderr.write(visible(without_secrets(with_cluster(text)), keep="\n\t") + "\n")
         sys.stderr.flush()
+
+
+def note_line(text: str) -> None:
+    """Print exactly one line to standard error. Newlines and tabs in names become escapes."""
+    note(visible(text))
 
 
 def print_json(value: Any) -> None:

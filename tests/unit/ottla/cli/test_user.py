@@ -199,3 +199,32 @@ def test_an_interrupted_command_shows_the_password_that_may_be_stored(
     assert (done.code, done.lines) == (130, [f"Password: {sent[0]}"])
     assert "may be stored" in done.errors
     assert ottla("user", "add", "alice", "--generate", "--json").json["password"] == sent[1]
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        "user add NAME --generate",
+        "user add NAME --dry-run",
+        "user add NAME",
+        "user add User:NAME --generate",
+        "user add Group:NAME --generate",
+        "user add NAME --generate --keep-old 1h",
+        "user remove NAME",
+        "user join NAME NAME --dry-run",
+        "user leave NAME NAME --dry-run",
+        "user cut-off NAME --dry-run",
+        "user readmit NAME --dry-run",
+        "acl allow User:NAME read group:NAME",
+        "acl deny User:a read topic:NAME",
+    ],
+)
+def test_a_name_cannot_add_a_line_or_control_the_terminal(ottla, monkeypatch, command):
+    def describe_accounts(_, names=None):
+        return [Account(name) for name in names or ()]
+
+    monkeypatch.setattr("ottla.client.admin.Admin.describe_accounts", describe_accounts)
+    done = ottla(*(word.replace("NAME", "eve\nforged\x1b[2J") for word in command.split()))
+    printed = done.text + done.errors
+    assert r"eve\nforged\x1b[2J" in printed
+    assert "eve\n" not in printed
