@@ -18,6 +18,7 @@ from ottla.cli.cluster.top_report import LOG_FIELDS, Sort, TopReport, cluster_re
 from ottla.cli.cluster.top_view import report_json, report_lines, warning_lines
 from ottla.cli.options import common
 from ottla.cli.options.common import BootstrapOption, JsonOption
+from ottla.cli.resources.similar_topics import suggesting_topics
 from ottla.cli.terminal.output import note, print_json, say, visible
 from ottla.client.errors import AuthenticationError
 from ottla.client.settings.target import find_target
@@ -85,7 +86,8 @@ def top(
             collect = partial(
                 topic_report, admin, topic, lambda record: decoders(topic).key(record), sort, rows
             )
-        report = collect()
+        with suggesting_topics(admin, [] if topic is None else [topic]):
+            report = collect()
         is_terminal = sys.stdout.isatty()
         if json_output:
             print_json(report_json(report, is_of_topic=topic is not None))

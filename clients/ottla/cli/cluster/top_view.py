@@ -1,6 +1,6 @@
 """Turns a report of `ottla top` into lines of text or into JSON.
 
-`width` is the terminal's number of columns, or None for a pipe, in which no name is shortened.
+`width` is the terminal's number of columns, or None for a pipe, in which only keys are shortened.
 """
 
 from __future__ import annotations
@@ -34,6 +34,7 @@ _CLIENT_FIGURES: Final = (
 _LOG_FIGURES: Final = ("#IN/s", "#RECORDS/s", "#SIZE")
 _KEY_CHARACTERS_MAX: Final = 200
 _KEY_PARTITIONS_MAX: Final = 3
+_KEY_TABLE_WIDTH_IN_PIPE: Final = 100
 _UNKNOWN: Final = "?"
 
 
@@ -194,7 +195,7 @@ def _key_lines(
         for key, shown in keys
     ]
     columns = ("KEY", "#SHARE", "#RECORDS/s", "#READ", "PARTITION")
-    return table_lines(columns, rows, width) if rows else []
+    return table_lines(columns, rows, width or _KEY_TABLE_WIDTH_IN_PIPE) if rows else []
 
 
 def _key_text(shown: Shown) -> str:

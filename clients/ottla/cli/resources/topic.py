@@ -16,6 +16,7 @@ from ottla.cli.options.names import NamesOption, print_names
 from ottla.cli.options.safeguards import DryRunOption, ExecuteOption, is_executed
 from ottla.cli.options.units import setting_value
 from ottla.cli.resources import topic_deletion
+from ottla.cli.resources.similar_topics import suggesting_topics
 from ottla.cli.resources.topic_deletion import NamesArgument
 from ottla.cli.terminal.output import note, print_json, print_table, say, suggest, visible
 lazy from ottla.client.inspection.activity import PartitionActivity, activity_of
@@ -210,7 +211,8 @@ def describe(
     from ottla.client.inspection.survey import with_known_moves
 
     with common.admin(bootstrap) as admin:
-        topics = with_known_moves(admin, admin.describe_topics(names))
+        with suggesting_topics(admin, names):
+            topics = with_known_moves(admin, admin.describe_topics(names))
         activity = activity_of(admin, topics)
         details = [
             (topic, _offset_bounds(admin, topic), _topic_overrides(admin, topic))

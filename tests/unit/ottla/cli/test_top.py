@@ -9,6 +9,7 @@ from rich.cells import cell_len
 
 from ottla.cli.cluster import top, top_report
 from ottla.client.errors import DeadlineError
+from ottla.client.inspection import activity
 from ottla.client.inspection.activity import ClusterActivity, PartitionActivity, ranked, total_of
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.api import ApiKey
@@ -226,3 +227,18 @@ def test_a_sample_that_runs_out_of_time_says_which_share_it_covers(ottla, broker
         brokers.write(partition, [b"k%d" % partition])
     assert shares(ottla("top", "t", "--json")) == {"k1": 0.6}
     assert "with 60% of the traffic" in ottla("top", "t").text
+
+
+def test_a_long_key_does_not_widen_the_table_in_a_pipe(ottla, brokers):
+    brokers.write(0, [b"k" * 3_000, b"short"])
+    assert max(map(cell_len, ottla("top", "t").lines)) <= 100
+    assert "k" * 3_000 in shares(ottla("top", "t", "--json"))
+
+
+@pytest.mark.parametrize("command", [("top",), ("topic", "describe", "t")])
+def test_a_misspelt_topic_gets_a_suggestion(ottla, monkeypatch, command):
+    monkeypatch.setattr(top_report, "describe_activity", activity.describe_activity)
+    ottla.kafka.create("orders", 1)
+    done = ottla(*command, "ordrs")
+    assert (done.code, "'ordrs' does not exist. Did you mean 'orders'?" in done.errors) == (1, True)
+    assert "'ottla topic list" in ottla(*command, "unlike").errors
