@@ -131,7 +131,7 @@ class _DiskSpaceAdvisor:
             other for other in logs.directories if other.mount_point == directory.mount_point
         ]
         self._deleted_space = DiskSpace(sum(map(leftovers.deleted_bytes, neighbours)))
-        """The deleted records whose files the broker has yet to remove."""
+        """The deleted records and topics whose files the broker has yet to remove."""
         self._redundant_folders: list[SetAsideFolder] = []
         self._possibly_unique_folders: list[SetAsideFolder] = []
         """The folders that were set aside, and may be the only copy of their records."""
@@ -218,6 +218,11 @@ class _DiskSpaceAdvisor:
         own_bytes = stored_bytes + self._deleted_space.size_bytes
         if self._deleted_space.size_bytes:
             text += f"; {bytes_text(self._deleted_space.size_bytes)} are deleted, and not yet freed"
+            if self._deleted_space.covers(lacking) and self._keeps_deleted_topics():
+                text += (
+                    " ('ottla topic list --deleted' shows the deleted topics among them, and "
+                    "'ottla topic delete --purge' frees those at once)"
+                )
         for folders, remark in (
             (self._redundant_folders, "whose records its logs have too"),
             (self._possibly_unique_folders, "which may be the only copy of their records"),
@@ -229,17 +234,15 @@ class _DiskSpaceAdvisor:
                     f"such as {folders[0].path}, {remark}"
                 )
         other_bytes = space.capacity.size_bytes - space.free - own_bytes
-        if any(self._broker_id in t.broker_ids for t, _ in self._state.undeletable_topics()):
-            text += (
-                f"; up to {bytes_text(max(other_bytes, 0))} are deleted topics that the broker "
-                "keeps until the disk is nearly full ('ottla topic list --deleted' shows them, "
-                "and 'ottla topic delete --purge' frees them)"
-            )
-        elif other_bytes > stored_bytes:
+        if other_bytes > stored_bytes:
             text += f"; {bytes_text(other_bytes)} are not records of this broker"
         if any(map(self._awaits_archiving, self._replicas)):
             text += "; retention keeps what is not archived yet ('ottla backup status')"
         return text
+
+    def _keeps_deleted_topics(self) -> bool:
+        topics = self._state.undeletable_topics()
+        return any(self._broker_id in topic.broker_ids for topic, _ in topics)
 
     def _largest_topics(self, measure: Callable[[Log], int]) -> list[tuple[str, int]]:
         totals: Counter[str] = Counter()

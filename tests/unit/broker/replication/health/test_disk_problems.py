@@ -122,13 +122,20 @@ def test_no_deletion_is_advised_if_other_files_would_keep_the_disk_full() -> Non
     assert plans(problem) == []
 
 
-def test_a_disk_problem_names_deleted_topics_and_how_to_free_their_space() -> None:
+@pytest.mark.parametrize(("batches", "helps_to_purge"), [(1, False), (40, True)])
+def test_a_deleted_topic_is_blamed_only_for_its_own_size(
+    batches: int, helps_to_purge: bool
+) -> None:
     broker = Broker()
-    broker.cluster.add("t", [1])
+    folder = broker.set_aside("t", batches)
+    broker.logs.vfs.rename(folder, folder.replace("-stray", "-kept"))
     assert not delete(broker.cluster).error_code
-    cause = broker.full(300_000).cause
-    assert "are deleted topics" in cause
-    assert "ottla topic delete --purge" in cause
+    broker.full(300_000)
+    broker.survey()
+    (problem,) = broker.problems()
+    assert ("; 4.0 MB are deleted" if helps_to_purge else " kB are deleted") in problem.cause
+    assert "MB are not records of this broker" in problem.cause
+    assert ("ottla topic delete --purge" in problem.cause) == helps_to_purge
 
 
 def test_no_deletion_is_advised_if_the_disk_refuses_writes_although_it_has_space() -> None:
