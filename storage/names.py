@@ -81,6 +81,7 @@ DIVERGED_FOLDER_SUFFIX = "-diverged"
 
 _FILE_NAME_LENGTH_MAX = 255
 _LOG_FILE_PATTERN = re.compile(r"(\d{20})\.log")
+_UNWRITTEN_AUDIT_PATTERN = re.compile(r"unwritten-audit\.([1-9][0-9]{0,17})")
 _FOLDER_PATTERN = re.compile(r"([a-zA-Z0-9._-]+)-(0|[1-9]\d{0,9})")
 _SET_ASIDE_FOLDER_PATTERN = re.compile(
     rf"{_FOLDER_PATTERN.pattern}\.[0-9a-f]{{32}}({STRAY_FOLDER_SUFFIX}|{DAMAGED_FOLDER_SUFFIX}|{DIVERGED_FOLDER_SUFFIX})"
@@ -99,6 +100,17 @@ def segment_name(base_offset: int) -> str:
 def base_offset_of(file_name: str) -> int | None:
     """Return the base offset in the name of a .log file, or None for any other name."""
     match = _LOG_FILE_PATTERN.fullmatch(file_name)
+    return int(match[1]) if match else None
+
+
+def unwritten_audit_name(count: int) -> str:
+    """Return the name of the empty file that counts a broker's unwritten audit entries."""
+    return f"unwritten-audit.{count}"
+
+
+def parse_unwritten_audit_name(name: str) -> int | None:
+    """Return the count in a result of `unwritten_audit_name`, or None for any other name."""
+    match = _UNWRITTEN_AUDIT_PATTERN.fullmatch(name)
     return int(match[1]) if match else None
 
 

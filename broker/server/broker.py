@@ -22,6 +22,7 @@ from typing import TYPE_CHECKING
 from broker.api.audit.audit_queue import AuditQueue
 from broker.api.audit.history import ChangeHistory
 from broker.api.audit.topic import AuditTopic
+from broker.api.audit.unwritten import UnwrittenCountFile
 from broker.api.discovery.departures import DepartedBrokerTracker
 from broker.api.discovery.peer_check import (
     CONNECT_WAIT_MS_MAX,
@@ -362,8 +363,12 @@ class Broker:
         self.audit: Audit | None = None
         self.history: ChangeHistory | None = None
         if topic is not None and settings.audit.records_only_changes(settings.given):
+            directories = self._logs.directories
+            count_file = UnwrittenCountFile(
+                self._logs.vfs, lambda: [each.path for each in directories if not each.offline]
+            )
             self.history = ChangeHistory(
-                topic.write, lambda: finalized_level(cache.state), clock, node_id
+                topic.write, lambda: finalized_level(cache.state), clock, node_id, count_file
             )
         elif topic is not None or settings.audit.file is not None:
             from broker.api.audit.audit import open_audit

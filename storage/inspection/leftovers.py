@@ -127,6 +127,12 @@ def leftover_files_of_directory(found: Collection[str]) -> Iterator[LeftoverFile
             if verdict[1] is Loss.UNREPLAYED:
                 what = "the newest records of a log whose files were absent; replayed when it opens"
             yield Severity.WARNING, name, what
+        elif names.parse_unwritten_audit_name(name) is not None:
+            yield (
+                Severity.INFO,
+                name,
+                "counts unwritten audit entries; a start reports them as lost",
+            )
         elif name.endswith(names.TEMPORARY_SUFFIX):
             yield Severity.INFO, name, "an unfinished file; not used"
         elif name in _QUORUM_RECOVERY_FILES:

@@ -29,6 +29,7 @@ WRITTEN = {
     "`*.txnindex`": transaction_index._VERSION,
     "`used-logs`": 0,  # it has no version field
     "`*.shortened` and `*.unknown-end`": 0,  # they are empty
+    "`unwritten-audit.*`": 0,  # the file is empty
     "`pending-moves`": 0,  # it has no version field
     "`voter.mark`": int(bootstrap._MARK_VERSION_BY_LEVEL[-1]),
     "`metadata.copy`": metadata_copy.VERSION,

@@ -8,6 +8,7 @@ refusals.py        which resources a response refuses
 summary.py         summarizes a change, without secrets
 entry.py           the format of one line
 audit_queue.py     counts equal entries, and passes lines on without blocking the event loop
+unwritten.py       keeps the number of unwritten entries across a restart
 series.py          joins events that a client repeats all the time
 rotated_file.py    writes the file, and rotates it
 topic.py           writes the topic

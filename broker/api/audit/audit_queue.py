@@ -17,9 +17,10 @@ from typing import Final
 
 from broker.api.audit.entry import AuditEntry, change_may_have_applied
 from broker.api.audit.series import EventSeries
+from broker.api.audit.unwritten import UnwrittenCountFile
 from ottla.core.clock import Clock
 from ottla.core.errors import ProtocolError
-from ottla.core.health.problems import Problem, ProblemKind
+from ottla.core.health.problems import AUDIT_LOG_SUBJECT, Problem, ProblemKind
 from ottla.core.health.steps import Action, manual_step
 from ottla.core.rate_limited_log import RateLimitedLogger
 
@@ -83,8 +84,16 @@ LINES_PER_WRITE_MAX: Final = 1_000
 """How many lines are written at once."""
 CLOSE_TIMEOUT_SECONDS: Final = 2.0
 """How long a node that stops waits for the last lines."""
-FAILURE_REPORTED_AFTER_MS: Final = 60_000
-"""If writes fail for this long, the node reports a problem, which `ottla doctor` prints."""
+FAILURE_REPORTED_AFTER_MS: Final = 2_000
+"""If writes fail for this long, the node reports a problem. `ottla doctor` and the readers of the
+audit log print it.
+"""
+HANG_REPORTED_AFTER_MS: Final = 10_000
+"""The node also reports a problem if one write takes this long."""
+COUNT_STORED_EVERY_SECONDS: Final = 1.0
+"""How often the number of unwritten entries is stored. Entries that are written sooner cause no
+further write to the disk.
+"""
 LOSS_REPORT_DURATION_MS: Final = 3_600_000
 """How long the node reports a problem after entries were lost."""
 LOSS_API_NAME: Final = "AUDIT_LOG"
@@ -102,7 +111,8 @@ class AuditQueue:
     The line of a change is written at once, unless it continues a series (`EventSeries`). Refusals
     and failures are counted for a second (`RepeatCounter`). Lines that cannot be written wait, up
     to `UNWRITTEN_BYTES_MAX`. Further entries are lost: a metric counts them, and a log line says
-    how many there were. With `records_losses`, so does an entry, once lines can be written again.
+    how many there were. With a `count_file`, so does an entry, once lines can be written again.
+    That entry also counts the lines that waited when the previous process ended.
     """
 
     def __init__(
@@ -112,11 +122,17 @@ class AuditQueue:
         clock: Clock,
         node_id: int,
         *,
-        records_losses: bool = False,
+        count_file: UnwrittenCountFile | None = None,
     ) -> None:
-        self._records_losses = records_losses
-        # The value of `lost` at the last entry about lost entries.
+        self._count_file = count_file
+        # How much of `lost` the written entries about lost entries cover.
         self._recorded_lost = 0
+        self._loss_line: tuple[bytes, int] | None = None
+        """The queued line about lost entries, and its number."""
+        # Set to wake `_store_counts` when a line is queued or the queue has closed.
+        self._has_new_count = asyncio.Event()
+        self._is_closed = asyncio.Event()
+        self._write_began_ms: int | None = None
         self._name = name
         self._write = write
         self._clock = clock
@@ -147,19 +163,28 @@ class AuditQueue:
         """
 
     def problems(self) -> Iterator[Problem]:
-        """Warn while writes keep failing, and for an hour after entries were lost."""
+        """Warn while writes keep failing or hang, and for an hour after entries were lost."""
         now_ms = self._clock.now_ms()
         if self.lost > self._seen_loss[0]:
             self._seen_loss = self.lost, now_ms + LOSS_REPORT_DURATION_MS
-        if self._failure is not None and now_ms - self._failure[0] >= FAILURE_REPORTED_AFTER_MS:
-            cause = f"the audit log cannot be written to {self._name}: {self._failure[1]}"
+        if (obstacle := self._obstacle(now_ms)) is not None:
+            cause = f"{AUDIT_LOG_SUBJECT} cannot be written to {self._name}: {obstacle}"
             step = manual_step(Action.INVESTIGATE, "mend that before further entries are lost")
         elif now_ms < self._seen_loss[1]:
-            cause = f"the audit log in {self._name} has lost entries within the last hour"
+            cause = f"{AUDIT_LOG_SUBJECT} in {self._name} has lost entries within the last hour"
             step = manual_step(Action.INVESTIGATE, "look for the number in the broker's log")
         else:
             return
         yield Problem.with_steps(ProblemKind.BACKGROUND_WORK_FAILS, cause, step)
+
+    def _obstacle(self, now_ms: int) -> str | None:
+        """Return why entries wait, or None unless they have waited long enough to report it."""
+        if self._failure is not None and now_ms - self._failure[0] >= FAILURE_REPORTED_AFTER_MS:
+            return self._failure[1]
+        began_ms = self._write_began_ms
+        if began_ms is not None and now_ms - began_ms >= HANG_REPORTED_AFTER_MS:
+            return "a write does not finish"
+        return None
 
     def note(self, entry: AuditEntry) -> None:
         """Add an entry. This never blocks, even if the destination is slow or cannot be written."""
@@ -177,6 +202,7 @@ class AuditQueue:
     async def run(self) -> None:
         """Write lines until cancelled, and then write the lines that still wait."""
         writer = asyncio.create_task(self._write_lines())
+        counter = asyncio.create_task(self._store_counts())
         try:
             await asyncio.wait([writer])
             writer.result()  # the writer ends only with an error
@@ -187,8 +213,14 @@ class AuditQueue:
             self._wake.set()
             await asyncio.wait([writer], timeout=CLOSE_TIMEOUT_SECONDS)
             writer.cancel()
-            self.lost += len(self._lines)
+            self.lost += self._waiting_entries()
+            self._lines.clear()
+            self._loss_line = None
             self._report_loss()
+            self._is_closed.set()
+            self._has_new_count.set()
+            await asyncio.wait([counter], timeout=CLOSE_TIMEOUT_SECONDS)
+            counter.cancel()
 
     async def flush(self) -> None:
         """Wait until all entries are written, for at most CLOSE_TIMEOUT_SECONDS."""
@@ -222,11 +254,41 @@ class AuditQueue:
     def _append(self, line: bytes) -> None:
         if self._waiting_bytes + len(line) > UNWRITTEN_BYTES_MAX:
             self.lost += 1
-            return
+        else:
+            self._enqueue(line)
+
+    def _enqueue(self, line: bytes) -> None:
         self._lines.append(line)
         self._waiting_bytes += len(line)
         self._is_written.clear()
         self._wake.set()
+        self._has_new_count.set()
+
+    def _waiting_entries(self) -> int:
+        """Return the number of queued lines, without the line about lost entries."""
+        return len(self._lines) - (self._loss_line is not None)
+
+    async def _store_counts(self) -> None:
+        """Report what the previous process could not write. Then keep the stored number of
+        unwritten entries up to date, until the queue has closed.
+        """
+        if self._count_file is None:
+            return
+        stored = await asyncio.to_thread(self._count_file.load)
+        self.lost += stored
+        self._record_loss()
+        is_last_round = False
+        while not is_last_round:
+            await self._has_new_count.wait()
+            with suppress(TimeoutError):
+                async with asyncio.timeout(COUNT_STORED_EVERY_SECONDS):
+                    await self._is_closed.wait()
+            is_last_round = self._is_closed.is_set()
+            count = self._waiting_entries() + self.lost - self._recorded_lost
+            if count == stored == 0:
+                self._has_new_count.clear()
+            elif count != stored and await asyncio.to_thread(self._count_file.store, count):
+                stored = count
 
     async def _write_lines(self) -> None:
         while self._lines or not self._is_closing:
@@ -235,6 +297,7 @@ class AuditQueue:
                 self._wake.clear()
                 await self._wake.wait()
                 continue
+            self._write_began_ms = self._clock.now_ms()
             try:
                 count = await self._write(list(islice(self._lines, LINES_PER_WRITE_MAX)))
             except (OSError, ProtocolError) as error:
@@ -252,18 +315,26 @@ class AuditQueue:
                 self._is_failing = True
                 await asyncio.sleep(RETRY_SECONDS)
             else:
-                self._is_failing, self._failure = False, None
+                self._is_failing, self._failure, self._write_began_ms = False, None, None
                 self.written += count
                 for _ in range(count):
-                    self._waiting_bytes -= len(self._lines.popleft())
+                    self._remove_written_line()
                 self._record_loss()
             self._report_loss()
+
+    def _remove_written_line(self) -> None:
+        line = self._lines.popleft()
+        self._waiting_bytes -= len(line)
+        if self._loss_line is not None and line is self._loss_line[0]:
+            self._recorded_lost += self._loss_line[1]
+            self._loss_line = None
 
     def _record_loss(self) -> None:
         """Queue an entry with the number of lost entries. It may exceed the queue's limit, since
         it must not be lost itself.
         """
-        if not self._records_losses or self.lost == self._recorded_lost:
+        count = self.lost - self._recorded_lost
+        if self._count_file is None or self._loss_line is not None or not count:
             return
         entry = AuditEntry(
             principal=f"Broker:{self._node_id}",
@@ -274,12 +345,11 @@ class AuditQueue:
             operation=None,
             resource_type=None,
             resource_name=None,
-            change={"lost_entries": self.lost - self._recorded_lost},
+            change={"lost_entries": count},
         )
-        self._recorded_lost = self.lost
         line = entry.line(self._clock.timestamp_ms(), self._node_id)
-        self._lines.append(line)
-        self._waiting_bytes += len(line)
+        self._loss_line = line, count
+        self._enqueue(line)
 
     def _report_loss(self) -> None:
         """Log how many entries were lost, once they can be written again."""

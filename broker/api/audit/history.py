@@ -31,6 +31,7 @@ from ottla.protocol.api import ApiKey
 
 if TYPE_CHECKING:
     from broker.api.audit.audit import Audit
+    from broker.api.audit.unwritten import UnwrittenCountFile
     from broker.api.handlers.services import BrokerServices
     from ottla.core.clock import Clock
 
@@ -82,9 +83,14 @@ class ChangeHistory:
     """Records the changes that clients make. `level` returns the finalized `metadata.version`."""
 
     def __init__(
-        self, write: LineWriter, level: Callable[[], int], clock: Clock, node_id: int
+        self,
+        write: LineWriter,
+        level: Callable[[], int],
+        clock: Clock,
+        node_id: int,
+        count_file: UnwrittenCountFile,
     ) -> None:
-        self.queue = _ChangeQueue(write, level, clock, node_id)
+        self.queue = _ChangeQueue(write, level, clock, node_id, count_file)
         self._resets = ResetDetector()
 
     @cached_property
@@ -167,9 +173,14 @@ class _ChangeQueue(AuditQueue):
     """A queue that accepts only changes, and that reports its losses in an entry."""
 
     def __init__(
-        self, write: LineWriter, level: Callable[[], int], clock: Clock, node_id: int
+        self,
+        write: LineWriter,
+        level: Callable[[], int],
+        clock: Clock,
+        node_id: int,
+        count_file: UnwrittenCountFile,
     ) -> None:
-        super().__init__(f"topic {AUDIT_TOPIC}", write, clock, node_id, records_losses=True)
+        super().__init__(f"topic {AUDIT_TOPIC}", write, clock, node_id, count_file=count_file)
         self._level = level
 
     def note(self, entry: AuditEntry) -> None:

@@ -11,11 +11,12 @@ import time
 from dataclasses import dataclass
 from typing import Final
 
-from broker.http.site.messages import ReadAuditFile
+from broker.http.site.messages import DescribeHealth, ReadAuditFile
 from broker.http.site.problems import Problem
 from broker.web.console.listing import RECORDS_PER_PAGE, SEARCH_STEP_SECONDS, RecordListing
 from broker.web.console.page import PageDeclaration, PageRequest, TemplateView
 from ottla.client.consuming.fetcher import ConsumerRecord
+from ottla.core.health.problems import AUDIT_LOG_SUBJECT, ProblemKind
 from ottla.core.identifiers import AUDIT_TOPIC
 from ottla.core.security.acls import Operation, ResourceType
 from ottla.tools.audit.entries import Search, ShownEntry
@@ -58,7 +59,17 @@ def show(request: PageRequest) -> TemplateView:
         step = _search_file(request, search)
     values = {"settings": settings, "step": step, "is_search": bool(search.words)}
     values["has_default_topic"] = settings.audit_topic == AUDIT_TOPIC
+    values["warnings"] = _warnings(request.user.node.call(DescribeHealth()).findings)
     return TemplateView("audit.html", {**values, "rows": [*map(ShownEntry.parse, step.lines)]})
+
+
+def _warnings(findings: list[tuple[str, str]]) -> list[str]:
+    """Return the findings about entries that wait or were lost recently.
+
+    A user who may not see all topics receives only the kind of such a problem.
+    """
+    marks = AUDIT_LOG_SUBJECT, ProblemKind.BACKGROUND_WORK_FAILS.value
+    return [problem for problem, _ in findings if any(mark in problem for mark in marks)]
 
 
 def _search_topic(request: PageRequest, topic: str, search: Search) -> _Step:

@@ -18,6 +18,7 @@ lazy from ottla.client.admin import Admin
 lazy from ottla.client.administration import features
 lazy from ottla.client.configs import ConfigResource, ResourceKind
 lazy from ottla.client.errors import DeadlineError
+lazy from ottla.core.health import problems
 lazy from ottla.tools.audit.entries import Search, ShownEntry
 lazy from ottla.tools.audit.log import AuditLog, Line
 
@@ -31,6 +32,8 @@ class _Settings(NamedTuple):
     """The topics that the brokers write."""
     is_default: bool
     """Whether all brokers have the default audit log, which records only changes."""
+    warnings: list[str]
+    """The brokers' reports of entries that wait or were lost recently."""
 
 
 def audit(
@@ -81,6 +84,8 @@ def audit(
         for line in log.lines(search, from_ms, until_ms):
             say(visible(_json_line(line) if json_output else _text_line(line)))
             has_match = True
+    for warning in settings.warnings if settings is not None else ():
+        note(f"warning: the history is incomplete. {warning}")
     if log.offline_partitions:
         raise OttlaError(
             "entries may be missing, because these partitions have no leader: "
@@ -131,10 +136,11 @@ def _read_settings(admin: Admin) -> _Settings | None:
     """Return the audit settings of the running brokers, or None if they cannot be read."""
     topics: dict[int, str | None] = {}
     is_default = True
+    warnings: list[str] = []
     for broker in admin.describe_cluster().brokers:
         resource = ConfigResource(ResourceKind.BROKER, str(broker.broker_id))
         try:
-            entries = admin.describe_configs(resource, _SETTINGS)
+            entries = admin.describe_configs(resource, (*_SETTINGS, problems.PROBLEMS_SETTING))
         except DeadlineError:
             note(f"warning: broker {broker.broker_id} did not report its {_TOPIC_SETTING}.")
             continue
@@ -143,6 +149,11 @@ def _read_settings(admin: Admin) -> _Settings | None:
                 raise
             return None
         values = {entry.name: entry.value for entry in entries}
+        warnings += [
+            f"Broker {broker.broker_id} reports that {problem.cause}"
+            for problem in problems.decode_problems(values.get(problems.PROBLEMS_SETTING) or "[]")
+            if problem.cause.startswith(problems.AUDIT_LOG_SUBJECT)
+        ]
         given = {entry.name for entry in entries if not entry.is_default}
         # A broker that has a file does not write the default topic.
         has_only_file = values.get(_FILE_SETTING) and _TOPIC_SETTING not in given
@@ -151,7 +162,7 @@ def _read_settings(admin: Admin) -> _Settings | None:
     names = sorted({name for name in topics.values() if name})
     if names and (silent := [str(broker_id) for broker_id, name in topics.items() if not name]):
         note(f"warning: these brokers write no audit topic: {', '.join(silent)}.")
-    return _Settings(names, is_default) if topics else None
+    return _Settings(names, is_default, warnings) if topics else None
 
 
 def _check_level(admin: Admin) -> None:

@@ -22,6 +22,8 @@ from ottla.core.health.steps import Step, printable, remedy_text, steps_as_json,
 
 NAMES_MAX: Final = 3
 """The most names that `named` lists before it abbreviates."""
+AUDIT_LOG_SUBJECT: Final = "the audit log"
+"""The first words in the cause of each problem of the audit log. Its readers look for them."""
 PROBLEMS_SETTING: Final = "ottla.problems"
 """A broker reports its problems as JSON to a DescribeConfigs that asks for this name."""
 _REPORTED_PROBLEMS_MAX: Final = 50

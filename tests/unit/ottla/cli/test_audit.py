@@ -9,6 +9,7 @@ import pytest
 
 from ottla.client.administration import features
 from ottla.core.errors import ErrorCode
+from ottla.core.health.problems import PROBLEMS_SETTING, Problem, ProblemKind, encode_problems
 from ottla.core.identifiers import AUDIT_TOPIC
 from ottla.protocol.api import ApiKey
 from ottla.record.build import build_batch
@@ -113,6 +114,17 @@ def test_entries_that_one_partition_has_lost_are_reported(history: CommandLine) 
     history.kafka.topics[AUDIT_TOPIC][0].start_offset = 1
     errors = history("audit", "--from", "2026-01-01 00:35").errors
     assert "before 2026-01-01 00:40:00 UTC have been deleted" in errors
+
+
+def test_entries_that_wait_in_a_broker_cause_a_warning(history: CommandLine) -> None:
+    causes = "compaction fails", "the audit log cannot be written to topic t: the disk is full"
+    problems = [Problem(ProblemKind.BACKGROUND_WORK_FAILS, cause, "") for cause in causes]
+    history.kafka.topic_configs["1"][PROBLEMS_SETTING] = encode_problems(problems)
+    done = history("audit")
+    assert len(done.lines) == 4
+    assert " ".join(done.errors.split()) == (
+        f"warning: the history is incomplete. Broker 1 reports that {causes[1]}"
+    )
 
 
 def test_an_offline_partition_fails_the_command_after_the_other_entries(

@@ -208,3 +208,18 @@ async def test_a_lasting_failure_and_a_recent_loss_are_warnings_that_end() -> No
         assert "has lost entries" in str(*queue.problems())
         clock.advance(module.LOSS_REPORT_DURATION_MS)
         assert not [*queue.problems()]
+
+
+@in_loop
+async def test_a_write_that_hangs_is_a_warning_until_it_finishes() -> None:
+    disk = Disk()
+    async with running(disk) as queue:
+        disk.gate.clear()
+        queue.note(CHANGE)
+        await turns()
+        assert not [*queue.problems()]
+        queue._clock.advance(module.HANG_REPORTED_AFTER_MS)
+        assert "a write does not finish" in str(*queue.problems())
+        disk.gate.set()
+        await async_wait_until(lambda: queue.written)
+        assert not [*queue.problems()]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import dataclasses
+import errno
 import json
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
@@ -15,6 +16,7 @@ from broker.api.audit import audit_queue
 from broker.api.audit.changes import CHANGE_SPECS
 from broker.api.audit.entry import AuditEntry
 from broker.api.audit.history import CHANGING_APIS, ChangeHistory, ResetDetector
+from broker.api.audit.unwritten import UnwrittenCountFile
 from broker.api.handlers import handlers
 from broker.api.handlers.spec import RequestContext
 from broker.api.security.session import Session
@@ -26,6 +28,7 @@ from ottla.core.identifiers import AUDIT_TOPIC
 from ottla.core.levels import Level
 from ottla.protocol.api import ApiKey
 from ottla.protocol.calls.backup import RestoreRequest
+from tests.support.storage.memory_vfs import MemoryVfs
 from tests.support.virtual_time import on_virtual_time
 
 CHANGE = AuditEntry("User:a", None, "h", "CLIENTS", "DELETE_TOPICS", "DELETE", "TOPIC", "orders")
@@ -34,11 +37,14 @@ CHANGE = AuditEntry("User:a", None, "h", "CLIENTS", "DELETE_TOPICS", "DELETE", "
 class Broker:
     """A history, and the topic to which it writes."""
 
-    def __init__(self) -> None:
+    def __init__(self, vfs: MemoryVfs | None = None) -> None:
+        self.vfs = vfs or MemoryVfs()
+        self.vfs.mkdirs("/data")
+        count_file = UnwrittenCountFile(self.vfs, lambda: ["/data"])
         self.entries: list[dict[str, Any]] = []
         self.is_disk_full = False
         self.level = Level.AUDIT_TOPIC
-        self.history = ChangeHistory(self._write, lambda: self.level, ManualClock(), 1)
+        self.history = ChangeHistory(self._write, lambda: self.level, ManualClock(), 1, count_file)
 
     async def _write(self, lines: Sequence[bytes]) -> int:
         if self.is_disk_full:
@@ -51,8 +57,8 @@ class Broker:
 
 
 @asynccontextmanager
-async def running() -> AsyncIterator[Broker]:
-    broker = Broker()
+async def running(vfs: MemoryVfs | None = None) -> AsyncIterator[Broker]:
+    broker = Broker(vfs)
     task = asyncio.create_task(broker.history.queue.run())
     yield broker
     await broker.history.queue.flush()
@@ -110,6 +116,55 @@ async def test_a_history_that_was_full_reports_how_many_entries_it_dropped(
     assert [entry["api"] for entry in broker.entries] == [*["DELETE_TOPICS"] * 3, "AUDIT_LOG"]
     assert broker.entries[-1]["change"] == {"lost_entries": 7}
     assert broker.history.queue.lost == 7
+
+
+async def next_count() -> None:
+    """Wait until the queue has stored its number of unwritten entries."""
+    await asyncio.sleep(2 * audit_queue.COUNT_STORED_EVERY_SECONDS)
+
+
+@on_virtual_time
+async def test_entries_that_wait_at_stops_are_reported_once_after_a_later_start() -> None:
+    vfs = MemoryVfs(capacity=0)
+    for _ in range(2):
+        async with running(vfs) as broker:
+            broker.is_disk_full = True
+            broker.note()
+            await broker.history.queue.flush()
+            broker.history.queue.flush = lambda: asyncio.sleep(0)
+            broker.note()  # at the last moment
+    for expected in ([{"lost_entries": 4}], []):
+        async with running(vfs) as broker:
+            await next_count()
+        assert [entry["change"] for entry in broker.entries] == expected
+        assert bool([*broker.history.queue.problems()]) == bool(expected)
+        assert vfs.listdir("/data") == []
+
+
+@on_virtual_time
+async def test_waiting_entries_are_counted_on_the_disk_before_a_kill_and_until_written() -> None:
+    async with running() as broker:
+        broker.is_disk_full = True
+        for count in (1, 2):
+            broker.note()
+            await next_count()
+            assert UnwrittenCountFile(broker.vfs, lambda: ["/data"]).load() == count
+        broker.is_disk_full = False
+        await broker.history.queue.flush()
+        await next_count()
+        assert broker.vfs.listdir("/data") == []
+    assert [entry["api"] for entry in broker.entries] == ["DELETE_TOPICS"] * 2
+
+
+def test_another_log_directory_stores_the_count_if_the_first_one_fails() -> None:
+    vfs, folders = MemoryVfs(), ["/one", "/two"]
+    for folder in folders:
+        vfs.mkdirs(folder)
+    count_file = UnwrittenCountFile(vfs, lambda: folders)
+    assert count_file.store(1)
+    vfs.fail("rename", errno.EIO, path="/one")
+    assert count_file.store(2)
+    assert UnwrittenCountFile(vfs, lambda: folders).load() == 2
 
 
 @pytest.mark.parametrize(
