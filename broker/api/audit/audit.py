@@ -51,6 +51,12 @@ from broker.api.audit.entry import (
     change_may_have_applied,
     truncate_text,
 )
+from broker.api.audit.previous import (
+    read_configs,
+    read_offsets,
+    with_previous_configs,
+    with_previous_offsets,
+)
 from broker.api.audit.refusals import refused_resources, resource_name_of
 from broker.api.audit.rotated_file import RotatedFile
 from broker.api.audit.settings import AuditSettings
@@ -289,16 +295,17 @@ class Audit:
             is_new_by_user = {user: not has_password(state, user) for user in paced(users)}
             additions = partial(password_additions, lambda: services.metadata.state, is_new_by_user)
             change_spec = dataclasses.replace(change_spec, additions=additions)
+        named_request = request
+        if spec.api_key is ApiKey.OFFSET_COMMIT:
+            topics = [*_with_topic_names(services, request.topics)]
+            named_request = dataclasses.replace(request, topics=topics)
+        change_spec = _with_previous_values(change_spec, services, context, named_request)
         reply: Reply[Response] | Exception
         try:
             reply = spec.handle(services, context, request)
         except Exception as error:
             reply = error
-        if spec.api_key is ApiKey.OFFSET_COMMIT:
-            request = dataclasses.replace(
-                request, topics=[*_with_topic_names(services, request.topics)]
-            )
-        return self._await_and_audit_change(spec, change_spec, context, request, reply)
+        return self._await_and_audit_change(spec, change_spec, context, named_request, reply)
 
     async def _await_and_audit_change(
         self,
@@ -330,14 +337,14 @@ class Audit:
         change_spec: ChangeSpec,
         context: RequestContext,
         request: Any,
-        changes: Iterable[ChangedResource],
+        changes: Iterator[ChangedResource],
     ) -> None:
         """Make an entry for each changed resource. A dry run gets entries only for its refusals."""
         is_dry_run = getattr(request, "validate_only", False)
         operation = spec.access[0].operation.name if spec.access else None
         additions = change_spec.additions or (lambda _: {})
         try:
-            for number, changed_resource in enumerate(changes, 1):
+            for number, changed_resource in enumerate(change_spec.add_previous_values(changes), 1):
                 if not is_dry_run or changed_resource.error in ACCESS_DENIED_CODES:
                     change = (
                         changed_resource.change | additions(changed_resource)
@@ -532,6 +539,26 @@ class Audit:
             kind = None if resource is None else resource.name
             self._add_entry(_request_entry(context, operation, kind, name, code))
         self._count_lost_entries(sum(1 for _ in paced(remaining)))
+
+
+def _with_previous_values(
+    change_spec: ChangeSpec, services: BrokerServices, context: RequestContext, request: Any
+) -> ChangeSpec:
+    """Return a spec whose changes include the offsets or settings that `request` will replace."""
+    match context.api_key:
+        case ApiKey.OFFSET_COMMIT | ApiKey.OFFSET_DELETE:
+            offsets = read_offsets(services, request)
+            if offsets is None:
+                return change_spec
+            request_id = f"{context.session.number}-{context.correlation_id}"
+            add = partial(with_previous_offsets, offsets, request_id)
+        case ApiKey.ALTER_CONFIGS | ApiKey.INCREMENTAL_ALTER_CONFIGS:
+            replaces_all = context.api_key is ApiKey.ALTER_CONFIGS
+            configs = read_configs(services, request, replaces_all=replaces_all)
+            add = partial(with_previous_configs, configs)
+        case _:
+            return change_spec
+    return dataclasses.replace(change_spec, add_previous_values=add)
 
 
 def _handle_and_observe(

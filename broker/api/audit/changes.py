@@ -87,6 +87,8 @@ class ChangeSpec:
     """Finds the changes from a request and its error code, in place of the fields above."""
     additions: Callable[[ChangedResource], dict[str, Any]] | None = None
     """Returns further fields of a change, which neither the request nor the response has."""
+    add_previous_values: Callable[[Iterator[ChangedResource]], Iterator[ChangedResource]] = iter
+    """Adds the values that the changes have replaced (previous.py)."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -121,6 +123,8 @@ def changed_resources(
     elif spec.reads_changes_from_response and response is not None:
         request_summary = summary(request, _OMITTED_FIELDS) if spec.has_partition_results else {}
         request_summary.pop("topic_partitions", None)
+        if spec.has_partition_results and not results and not error:
+            return  # no partition needed an election
         for part in results or [response]:
             if spec.has_partition_results and results:
                 yield from _changes_by_partition(

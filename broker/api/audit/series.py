@@ -8,7 +8,7 @@ A *series* is a set of equal events. Its first few events get a line each. Later
 from __future__ import annotations
 
 from collections.abc import Hashable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final
 
 from broker.api.audit.entry import AuditEntry
@@ -56,13 +56,15 @@ class EventSeries:
             series.separate_lines_left -= 1
             return False
         series.count += 1
+        if series.last is not None:
+            entry = _with_previous_offsets_of(series.last, entry)
         series.last, series.timestamp_ms = entry, timestamp_ms
         return True
 
     def end_period(self, node_id: int) -> list[bytes]:
         """End the period, and return a line for each series with joined events.
 
-        The line shows the last event and the number of events.
+        The line shows the last event, the number of events, and the offsets before the first.
         """
         lines = []
         for key, series in [*self._open.items()]:
@@ -72,3 +74,13 @@ class EventSeries:
                 lines.append(series.last.line(series.timestamp_ms, node_id, series.count))
                 self._open[key] = _OpenSeries(separate_lines_left=0)
         return lines
+
+
+def _with_previous_offsets_of(earlier: AuditEntry, entry: AuditEntry) -> AuditEntry:
+    """Return `entry` with the offsets that `earlier` has replaced, or with none if it has none."""
+    if not entry.change or not earlier.change:
+        return entry
+    change = {key: value for key, value in entry.change.items() if key != "previous_offsets"}
+    if "previous_offsets" in earlier.change:
+        change["previous_offsets"] = earlier.change["previous_offsets"]
+    return replace(entry, change=change)

@@ -47,7 +47,7 @@ from broker.coordinators.groups.requests import (
     SyncResult,
 )
 from broker.coordinators.groups.settings import GroupSettings
-from broker.coordinators.groups.stored import Record, all_fit_in_record
+from broker.coordinators.groups.stored import CommittedOffset, Record, all_fit_in_record
 from broker.coordinators.runtime.internal_topic import TOPIC, InternalTopic, TopicCreator
 from broker.coordinators.runtime.machine import DecisionEffects, RequestTicket
 from broker.coordinators.runtime.replicated_partition import ReplicatedPartition
@@ -261,6 +261,26 @@ class GroupCoordinator:
             lambda m, ticket, turn: m.fetch(request, ticket, turn),
             may_be_empty=True,
         )
+
+    def peek_offsets(
+        self, group_id: str, partitions: Iterable[tuple[str, int]]
+    ) -> dict[tuple[str, int], CommittedOffset] | None:
+        """Return the offsets that a group has in these partitions, for the audit log.
+
+        Unlike `fetch`, this does not wait for earlier requests or for replication. Returns None if
+        this broker does not serve the group.
+        """
+        index = self._offsets_partition_index(group_id)
+        machine = None if index is None else self.runtime.active_state_machine(index)
+        if machine is None:
+            return None
+        stored = machine.offsets.of_group(group_id)
+        offsets = {}
+        for topic, partition in paced(partitions):
+            committed = stored.get(topic, {}).get(partition)
+            if committed and self.is_current(FetchedOffset(topic, partition, committed)):
+                offsets[topic, partition] = committed
+        return offsets
 
     def store_mirrored_offsets(
         self, group_id: str, copies: Sequence[MirroredOffsetUpdate]

@@ -20,6 +20,8 @@ RETRY_GROUP_PREFIX = "ottla-dlt."
 """The offsets of groups with this prefix mark finished dead letters, and never expire."""
 AUDIT_TOPIC = "__ottla_audit"
 """The default of `audit.log.topic`. Only brokers write it, and only administrators read it."""
+START_CLIENT_ID = "ottla-up"
+"""The client id with which the start of a local cluster restores the preferred leaders."""
 _TOPIC_NAME = re.compile(r"[a-zA-Z0-9._-]+")
 
 

@@ -25,8 +25,8 @@ COMMANDS = (
     "user remove alice --yes",
 )
 SENTENCES = {
-    "retention": "changed the settings of topic orders: retention.ms=864000000.",
-    "group billing": "reset the offsets of group billing: orders partition 0 to 0, orders",
+    "retention": "changed the settings of topic orders: retention.ms from 7 d to 10 d.",
+    "group billing": "reset the offsets of group billing: orders partition 0 from none to 0,",
     "created user alice": "created user alice.",
     "deleted user alice": "deleted user alice.",
     "revoked alice": "revoked rights: allow User:alice to read on topic orders.",

@@ -231,6 +231,7 @@ def _groups(changed: list[str], topic_id: bytes) -> Part:
         },
         new_member_id=lambda prefix: MEMBER,
         is_current=lambda fetched: True,
+        peek_offsets=lambda group_id, partitions: {(TOPIC, 0): committed},
         partition_of=lambda group_id: SimpleNamespace(index=0, leader_id=1),
         topics_view=lambda: TopicsView({TOPIC: (topic_id, 1)}),
         topic=Part(changed, changes={"ensure": None}, metadata=None),

@@ -7,7 +7,6 @@ of its partitions.
 from __future__ import annotations
 
 import contextlib
-import shlex
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Annotated
@@ -506,9 +505,6 @@ def _undo_command(group: _ResetGroup, plan: _Plan) -> str:
     if group.is_new:
         return next_steps.command("group", "delete", group.group_id, "--execute")
     words = undo_arguments(group.group_id, {p: group.committed.get(p) for p in plan})
-    if group.group_id.startswith("-"):
-        # The options that select the cluster must precede "--".
-        return f"{next_steps.command(*words[:-2])} {shlex.join(words[-2:])}"
     return next_steps.command(*words)
 
 

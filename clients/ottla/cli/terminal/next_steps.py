@@ -50,7 +50,10 @@ def command(*words: str) -> str:
 
     The words are quoted for a shell.
     """
-    return _add_cluster_options(f"ottla {shlex.join(words)}")
+    end = words.index("--") if "--" in words else len(words)  # options must precede "--"
+    arguments = _cluster_arguments(("ottla", *words[:end]))
+    line = arguments.applied_to(f"ottla {shlex.join(words[:end])}")
+    return " ".join([line, *map(shlex.quote, words[end:])])
 
 
 def with_cluster(text: str) -> str:

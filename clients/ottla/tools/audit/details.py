@@ -12,9 +12,13 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Final
 
 from ottla.core.security.accounts import CURRENT_PASSWORD, CUT_OFF, JOIN, LEAVE
+from ottla.core.text.offset_lists import NO_OFFSET, offset_text
+from ottla.core.text.units import setting_text
 
 PHRASES: Final = {
     "offset": "{} partition {} to {}",
+    "previous": "{} from {} to {}",
+    "deleted": "{} (was {})",
     "below": "partition {} below offset {}",
     "partition": "partition {}",
     "of topic": "{} partition {}",
@@ -36,6 +40,7 @@ PHRASES: Final = {
     "cut off": "cut off",
     "readmitted": "readmitted",
     CURRENT_PASSWORD: "new password",
+    "words in values": f"{NO_OFFSET} unlimited d h min s ms TiB TB GiB GB MiB MB KiB kB",
 }
 _SHORTENED_MARK: Final = "…"
 """The last character of a text that the broker has truncated."""
@@ -45,7 +50,7 @@ def request_details(entry: Mapping[str, Any], change: Mapping[str, Any]) -> Iter
     """Yield what one of Kafka's requests, or a request to the schema registry, has changed."""
     match entry["api"]:
         case "OFFSET_COMMIT" | "ALTER_SHARE_GROUP_OFFSETS" | "OFFSET_DELETE":
-            yield from _offsets(change["topics"])
+            yield from _offsets(change["topics"], change.get("previous_offsets"))
         case "DELETE_SHARE_GROUP_OFFSETS":
             yield from (topic["topic_name"] for topic in _objects(change["topics"]))
         case "DELETE_RECORDS":
@@ -87,7 +92,7 @@ def request_details(entry: Mapping[str, Any], change: Mapping[str, Any]) -> Iter
         case "HTTP":
             yield from _values({key: value for key, value in change.items() if key != "action"})
         case _:
-            yield from map(_setting, _objects(change.get("configs", ())))
+            yield from _settings(change)
 
 
 def call_details(change: Mapping[str, Any]) -> Iterator[str]:
@@ -144,21 +149,46 @@ def _values(values: Mapping[str, Any]) -> Iterator[str]:
             yield f"{name}={value}"
 
 
-def _offsets(topics: Iterable[Any]) -> Iterator[str]:
+def _offsets(topics: Iterable[Any], previous: Mapping[str, Any] | None) -> Iterator[str]:
     for topic in _objects(topics):
         name = topic.get("name") or topic["topic_name"]
         for partition in _objects(topic["partitions"]):
             offset = partition.get("committed_offset", partition.get("start_offset"))
-            phrase = PHRASES["of topic" if offset is None else "offset"]
-            yield phrase.format(name, partition["partition_index"], offset)
+            index = partition["partition_index"]
+            if previous is None:
+                yield PHRASES["of topic" if offset is None else "offset"].format(
+                    name, index, offset
+                )
+                continue
+            place = PHRASES["of topic"].format(name, index)
+            phrase = PHRASES["deleted" if offset is None else "previous"]
+            yield phrase.format(place, offset_text(previous[name][str(index)]), offset)
 
 
-def _setting(setting: Mapping[str, Any]) -> str:
+def _settings(change: Mapping[str, Any]) -> Iterator[str]:
+    """Yield the settings of the request, and then those that it has removed by omitting them."""
+    previous = change.get("previous_configs", {})
+    configs = change.get("configs", ())
+    settings = _objects(configs)
+    if len(settings) == len(configs):  # a shortened list may lack a setting that is not removed
+        omitted = previous.keys() - {setting["name"] for setting in settings}
+        settings += [{"name": name, "config_operation": "DELETE"} for name in sorted(omitted)]
+    for setting in settings:
+        yield _setting(setting, previous.get(setting["name"]))
+
+
+def _setting(setting: Mapping[str, Any], previous: str | None) -> str:
     name, operation = setting["name"], setting.get("config_operation")
-    if operation == "DELETE":
-        return PHRASES["unset"].format(name)
+    value = setting.get("value", "")
     sign = {"APPEND": "+=", "SUBTRACT": "-="}.get(str(operation), "=")
-    return f"{name}{sign}{setting.get('value', '')}"
+    text = PHRASES["unset"].format(name) if operation == "DELETE" else f"{name}{sign}{value}"
+    if not previous:
+        return text
+    if operation in (None, "SET") and value:
+        return PHRASES["previous"].format(
+            name, setting_text(name, previous), setting_text(name, value)
+        )
+    return PHRASES["deleted"].format(text, setting_text(name, previous))
 
 
 def _move(partition: str, replicas: Iterable[Any]) -> str:

@@ -22,6 +22,7 @@ from ottla.client.inspection.survey import with_known_moves
 from ottla.client.model import PartitionDescription
 from ottla.client.options import ClientOptions
 from ottla.core.errors import OttlaError
+from ottla.core.identifiers import START_CLIENT_ID
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.metadata_request import MetadataRequest
 from ottla.protocol.messages.metadata_response import MetadataResponse
@@ -34,7 +35,7 @@ _POLL_SECONDS = 0.05
 Partitions = dict[tuple[str, int], PartitionDescription]
 
 
-def rebalance_leaders(cluster: LocalCluster, client_id: str = "ottla") -> list[str]:
+def rebalance_leaders(cluster: LocalCluster, client_id: str = START_CLIENT_ID) -> list[str]:
     """Wait until the replicas are in sync, and move the partitions to their preferred leaders.
 
     Returns the names of the partitions without a leader. Raises OttlaError if a node has ended.

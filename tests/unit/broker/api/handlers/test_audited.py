@@ -6,6 +6,7 @@ import asyncio
 import dataclasses
 from types import SimpleNamespace
 from typing import Any, cast
+from unittest.mock import ANY
 
 import pytest
 
@@ -299,7 +300,7 @@ def test_a_reset_is_a_change_and_the_commit_of_a_member_is_not(
     fake_broker: FakeBroker, entries: Entries
 ) -> None:
     make_willing(fake_broker)
-    partitions = [{"committed_offset": 5, "committed_metadata": "the application's own"}]
+    partitions = [{"committed_offset": 2, "committed_metadata": "the application's own"}]
     topics = [{"topic_id": fake_broker.state.topic_ids[TOPIC], "partitions": partitions}]
     for generation in (1, -1):
         member = {"generation_id_or_member_epoch": generation}
@@ -308,8 +309,30 @@ def test_a_reset_is_a_change_and_the_commit_of_a_member_is_not(
         )
     assert entries.results == [("READ", "GROUP", GROUP, 0)]
     assert entries[0].change == {
-        "topics": [{"name": TOPIC, "partitions": [{"partition_index": 0, "committed_offset": 5}]}]
+        "topics": [{"name": TOPIC, "partitions": [{"partition_index": 0, "committed_offset": 2}]}],
+        "previous_offsets": {TOPIC: {"0": 5}},
+        "request": {"id": ANY, "partition_count": 1},
     }
+
+
+def test_a_deletion_of_offsets_has_the_offsets(fake_broker: FakeBroker, entries: Entries) -> None:
+    make_willing(fake_broker)
+    topics = [{"name": TOPIC, "partitions": [{"partition_index": 0}]}]
+    send(fake_broker, entries, ApiKey.OFFSET_DELETE, 0, group_id=GROUP, topics=topics)
+    assert entries[0].change["previous_offsets"] == {TOPIC: {"0": 5}}
+
+
+@pytest.mark.parametrize("key", [ApiKey.INCREMENTAL_ALTER_CONFIGS, ApiKey.ALTER_CONFIGS])
+def test_a_changed_setting_has_its_previous_value_even_if_that_was_the_default(
+    fake_broker: FakeBroker, entries: Entries, key: ApiKey
+) -> None:
+    make_willing(fake_broker)
+    fake_broker.state.configs["topic", TOPIC] = {"retention.bytes": "1000"}
+    configs = [{"name": "retention.ms", "value": "3600000"}]
+    resource = {"resource_type": 2, "resource_name": TOPIC, "configs": configs}
+    send(fake_broker, entries, key, 1, resources=[resource])
+    removed = {"retention.bytes": "1000"} if key is ApiKey.ALTER_CONFIGS else {}
+    assert entries[0].change["previous_configs"] == {"retention.ms": "604800000", **removed}
 
 
 def test_an_abort_by_hand_names_its_topic_and_its_producer(
