@@ -7,8 +7,7 @@ contains the id of the environment that has the checkpoints of the directory's l
 from any other environment are dropped: they may date from before a truncation, and their recovery
 point would lie above what is synced (SAFETY.md, rule 17).
 
-A log's *manifest* is the file that lists its segments. The file `used-logs` records which logs of a
-directory have received records.
+The file `used-logs` records which logs of a directory have received records.
 """
 
 from __future__ import annotations

@@ -13,11 +13,11 @@ and 6 are driven by the metadata, and so continue without the request.
 A restore is finished when every replica that can be elected has its log, and this cluster's own
 manifest lists the records that stay in the archive.
 
-An *archive manifest* is the object that lists the archive's records at one moment. A *restore
-point*, or point, is a manifest from which the cluster can be restored. To *join* the archive is to
-register as a cluster that writes to it. A *pin* is an object by which one cluster stops another
-from deleting a manifest and its objects. A *drill* is a restore that downloads all records and does
-not join. `Work` runs a long function in slices, so that the function does not block the event loop.
+A *restore point*, or point, is a manifest from which the cluster can be restored. To *join* the
+archive is to register as a cluster that writes to it. A *pin* is an object by which one cluster
+stops another from deleting a manifest and its objects. A *drill* is a restore that downloads all
+records and does not join. `Work` runs a long function in slices, so that the function does not
+block the event loop.
 
 A *history* is the chain of manifests that one cluster writes under one key prefix. To *seed* a
 replica is to build its log from the archive.
