@@ -4,6 +4,7 @@ audit.py           creates entries from the results of handlers, and from the re
 history.py         the default audit log, which records only changes
 changes.py         the table of APIs that change something, and what one change is called
 partitions.py      splits a change by the results of its partitions
+previous.py        reads the offsets and settings that a change replaces
 refusals.py        which resources a response refuses
 summary.py         summarizes a change, without secrets
 entry.py           the format of one line

@@ -25,9 +25,10 @@ from broker.api.handlers.spec import (
     RequestContext,
     Response,
 )
-from ottla.core.identifiers import AUDIT_TOPIC
+from ottla.core.identifiers import AUDIT_TOPIC, START_CLIENT_ID
 from ottla.core.levels import Level
 from ottla.protocol.api import ApiKey
+from storage.process.slicing import paced
 
 if TYPE_CHECKING:
     from broker.api.audit.audit import Audit
@@ -124,7 +125,10 @@ class ChangeHistory:
         self, spec: HandlerSpec, services: BrokerServices, context: RequestContext, request: Any
     ) -> Reply[Response]:
         is_member = request.generation_id_or_member_epoch >= 0
-        if not is_member and self._resets.may_be_reset(context, request.group_id):
+        if not is_member and (
+            self._resets.may_be_reset(context, request.group_id)
+            or _overrides_position(services, request)
+        ):
             spec = self._recorded(spec)
         return spec.handle(services, context, request)
 
@@ -143,7 +147,8 @@ class ResetDetector:
 
     Both are commits from outside a group, so only the client's name and habits differ. A consumer
     commits again and again on one connection, and a tool connects anew for each run. So the first
-    commit of an unknown client's connection counts as a reset, and its later commits do not.
+    commit of an unknown client's connection counts as a reset. For its later commits, see
+    `_overrides_position`.
     """
 
     def __init__(self) -> None:
@@ -169,6 +174,29 @@ class ResetDetector:
         return True
 
 
+def _overrides_position(services: BrokerServices, request: Any) -> bool:
+    """Return whether a commit does what reading on never does, whoever sends it.
+
+    It moves an offset backwards, or replaces a consumer's offset with one that lacks a leader
+    epoch. A consumer takes that epoch from its last record, and an admin client has none.
+    """
+    topics = services.metadata.state.topics
+    commits = {}
+    for topic in request.topics:
+        name = topics[topic.topic_id].name if topic.topic_id in topics else topic.name
+        for partition in paced(topic.partitions):
+            commits[name, partition.partition_index] = partition
+    stored = services.groups.peek_offsets(request.group_id, commits) or {}
+    return any(
+        commits[key].committed_offset < old.offset
+        or (
+            commits[key].committed_offset > old.offset
+            and commits[key].committed_leader_epoch < 0 <= old.leader_epoch
+        )
+        for key, old in paced(stored.items())
+    )
+
+
 class _ChangeQueue(AuditQueue):
     """A queue that accepts only changes, and that reports its losses in an entry."""
 
@@ -188,6 +216,7 @@ class _ChangeQueue(AuditQueue):
             self._level() >= Level.AUDIT_TOPIC
             and change_may_have_applied(entry.error)
             and not _is_streams_purge(entry)
+            and not _is_election_at_start(entry)
         ):
             super().note(entry)
 
@@ -196,6 +225,12 @@ def _is_streams_purge(entry: AuditEntry) -> bool:
     """Return whether Kafka Streams deletes processed records, as it does every 30 seconds."""
     topic = entry.resource_name or ""
     return entry.api == ApiKey.DELETE_RECORDS.name and topic.endswith(_REPARTITION_TOPIC_SUFFIX)
+
+
+def _is_election_at_start(entry: AuditEntry) -> bool:
+    """Return whether `ottla up` restores the preferred leaders, as the controller soon would."""
+    election_type = (entry.change or {}).get("election_type")
+    return entry.client_id == START_CLIENT_ID and election_type == "PREFERRED"
 
 
 class _RecordedHandler(LazyHandler):

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from typing import Any
 
 import confluent_kafka
+import confluent_kafka.admin
 import pytest
 
 from ottla.client.admin import Admin
@@ -84,6 +85,51 @@ def test_resets_are_recorded_and_repeated_commits_are_not(cluster: Cluster) -> N
     entries = wait_for_entry(cluster, "DELETE_GROUPS", "app")
     clients = [entry["client_id"] for entry in entries if entry["api"] == "OFFSET_COMMIT"]
     assert clients == ["rdkafka", "ottla"]
+
+
+def test_later_resets_of_one_admin_client_are_recorded(cluster: Cluster) -> None:
+    other = confluent_kafka.admin.AdminClient({"bootstrap.servers": cluster.bootstrap})
+    consumer = confluent_kafka.Consumer({"bootstrap.servers": cluster.bootstrap, "group.id": "job"})
+
+    def reset(offset: int) -> None:
+        position = confluent_kafka.TopicPartition("orders", 0, offset)
+        offsets = confluent_kafka.ConsumerGroupTopicPartitions("job", [position])
+        other.alter_consumer_group_offsets([offsets])["job"].result()
+
+    reset(1)
+    reset(0)
+    for offset in (2, 3, 4):
+        position = confluent_kafka.TopicPartition("orders", 0, offset, leader_epoch=0)
+        consumer.commit(offsets=[position], asynchronous=False)
+    consumer.close()
+    reset(9)
+    with Admin(cluster.bootstrap) as admin:
+        admin.delete_groups(["job"])
+    previous = [
+        entry["change"]["previous_offsets"]["orders"]["0"]
+        for entry in wait_for_entry(cluster, "DELETE_GROUPS", "job")
+        if (entry["api"], entry["resource_name"]) == ("OFFSET_COMMIT", "job")
+    ]
+    assert previous == [None, 1, 0, 4]
+
+
+@pytest.mark.xfail(
+    strict=True,
+    reason="The audit log omits a reset that skips records, if the same librdkafka connection has "
+    "reset the group before and no consumer has committed since.",
+)
+def test_a_second_reset_that_skips_records_is_recorded(cluster: Cluster) -> None:
+    other = confluent_kafka.admin.AdminClient({"bootstrap.servers": cluster.bootstrap})
+    for offset in (0, 7):
+        position = confluent_kafka.TopicPartition("orders", 0, offset)
+        offsets = confluent_kafka.ConsumerGroupTopicPartitions("skip", [position])
+        other.alter_consumer_group_offsets([offsets])["skip"].result()
+    with Admin(cluster.bootstrap) as admin:
+        admin.delete_groups(["skip"])
+    entries = wait_for_entry(cluster, "DELETE_GROUPS", "skip")
+    assert [entry["api"] for entry in entries if entry["resource_name"] == "skip"].count(
+        "OFFSET_COMMIT"
+    ) == 2
 
 
 def test_each_broker_records_the_topics_that_it_creates_on_demand(cluster: Cluster) -> None:

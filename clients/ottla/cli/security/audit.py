@@ -9,10 +9,12 @@ import typer
 
 from ottla.cli.options import common, units
 from ottla.cli.options.common import BootstrapOption
+from ottla.cli.terminal import next_steps
 from ottla.cli.terminal.output import note, say, visible
 from ottla.core.errors import ConfigError, ErrorCode, OttlaError, ProtocolError
 from ottla.core.identifiers import AUDIT_TOPIC
 from ottla.core.levels import Level
+from ottla.core.text.offset_lists import undo_arguments
 from ottla.core.text.positions import time_text
 lazy from ottla.client.admin import Admin
 lazy from ottla.client.administration import features
@@ -21,6 +23,7 @@ lazy from ottla.client.errors import DeadlineError
 lazy from ottla.core.health import problems
 lazy from ottla.tools.audit.entries import Search, ShownEntry
 lazy from ottla.tools.audit.log import AuditLog, Line
+lazy from ottla.tools.audit.undo import UndoCollector
 
 _TOPIC_SETTING: Final = "audit.log.topic"
 _FILE_SETTING: Final = "audit.log.file"
@@ -81,8 +84,9 @@ def audit(
         log = _open_log(admin, topic, settings)
         _warn_of_missing_beginning(log, from_ms, until_ms)
         has_match = False
+        undos = UndoCollector()
         for line in log.lines(search, from_ms, until_ms):
-            say(visible(_json_line(line) if json_output else _text_line(line)))
+            _print_entry(line, undos, json_output=json_output)
             has_match = True
     for warning in settings.warnings if settings is not None else ():
         note(f"warning: the history is incomplete. {warning}")
@@ -205,8 +209,23 @@ def _warn_of_missing_beginning(log: AuditLog, from_ms: int | None, until_ms: int
         note(f"warning: entries from before {_time_text(deleted_ms)} have been deleted.")
 
 
-def _text_line(line: Line) -> str:
+def _print_entry(line: Line, undos: UndoCollector, *, json_output: bool) -> None:
+    """Print an entry, and the command that undoes it if it is the last entry of a reset."""
     entry = ShownEntry.parse(line.data)
+    undo = undos.add(entry.fields)
+    command = None
+    # With its control characters escaped, the name would be that of another group.
+    if undo is not None and visible(undo.group_id) == undo.group_id:
+        command = next_steps.command(*undo_arguments(undo.group_id, undo.offsets))
+    if json_output:
+        say(visible(_json_line(line, entry, command)))
+        return
+    say(visible(_text_line(line, entry)))
+    if command is not None:
+        say(f"  To undo: {command}")
+
+
+def _text_line(line: Line, entry: ShownEntry) -> str:
     fields = entry.fields
     remarks = [
         template.format(fields[name])
@@ -222,9 +241,11 @@ def _text_line(line: Line) -> str:
     return f"{text} ({', '.join(remarks)})" if remarks else text
 
 
-def _json_line(line: Line) -> str:
-    entry = ShownEntry.parse(line.data)
-    fields = entry.fields or {"raw": entry.raw}
+def _json_line(line: Line, entry: ShownEntry, undo_command: str | None) -> str:
+    fields = dict(entry.fields or {"raw": entry.raw})
+    fields.pop("undo_command", None)  # only a forged entry has one
+    if undo_command is not None:
+        fields["undo_command"] = undo_command
     return json.dumps({**fields, "timestamp_ms": line.timestamp_ms, "sentence": entry.sentence})
 
 

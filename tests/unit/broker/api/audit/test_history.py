@@ -24,7 +24,7 @@ from broker.archive.restore.restoring import _check_request
 from broker.coordinators.groups.consumer.step import matching_topics
 from ottla.core.clock import ManualClock
 from ottla.core.errors import ErrorCode, ProtocolError
-from ottla.core.identifiers import AUDIT_TOPIC
+from ottla.core.identifiers import AUDIT_TOPIC, START_CLIENT_ID
 from ottla.core.levels import Level
 from ottla.protocol.api import ApiKey
 from ottla.protocol.calls.backup import RestoreRequest
@@ -89,6 +89,17 @@ async def test_refusals_failures_and_the_purges_of_kafka_streams_are_left_out() 
         broker.note(error=ErrorCode.REQUEST_TIMED_OUT)
         broker.note(api="DELETE_RECORDS")
     assert [entry["result"] for entry in broker.entries] == ["unknown", "allowed"]
+
+
+@on_virtual_time
+async def test_the_preferred_elections_of_a_start_are_left_out() -> None:
+    async with running() as broker:
+        for client_id in (START_CLIENT_ID, "ottla"):
+            for kind in ("PREFERRED", "UNCLEAN"):
+                broker.note(
+                    api="ELECT_LEADERS", client_id=client_id, change={"election_type": kind}
+                )
+    assert [entry["client_id"] for entry in broker.entries] == [START_CLIENT_ID, "ottla", "ottla"]
 
 
 @on_virtual_time
