@@ -1,5 +1,6 @@
 """Many logs share their syncs, so no step costs a flush of the device for each of them."""
 
+import asyncio
 import errno
 import fcntl
 import gc
@@ -17,8 +18,10 @@ from ottla.core.system import operating_system
 from storage.directories.directory import StopState
 from storage.log.sync_plan import SyncScope
 from storage.log.sync_round import FileRound, JournalRound, flush_now
+from storage.manager import housekeeping
 from storage.manager.journal_upkeep import SETTLE_INTERVAL_MS
 from storage.manager.manager import LogManager
+from storage.process.slicing import ITEMS_PER_TURN
 from storage.vfs import OsVfs
 from storage.vfs.syncing import GROUP_SIZE_MAX
 from tests.support.storage.disk import SMALL, TOPIC_ID, Disk, fill, read_all, run_round
@@ -108,6 +111,20 @@ def test_each_step_takes_a_few_barriers_for_a_group_of_logs(count, monkeypatch):
         flushes[step] = broker.disk.vfs.flush_count - before
     assert max(flushes.values()) <= 12 + 12 * math.ceil(count / GROUP_SIZE_MAX), flushes
     assert broker.disk.open_manager().directories[0].stop_state is StopState.CLEAN
+
+
+def test_other_tasks_run_while_many_logs_are_checked_for_due_flushes(monkeypatch):
+    broker, events = Broker(ITEMS_PER_TURN + 1), []
+    for log in broker.logs:
+        fill(log, 1)
+
+    def check_log(log, now_ms):
+        events.append("check")
+        asyncio.get_running_loop().call_soon(events.append, "other task")
+
+    monkeypatch.setattr(housekeeping, "_due_flush_scope", check_log)
+    broker.disk.keep_house()
+    assert events.index("other task") < events.count("check") == broker.count
 
 
 @pytest.mark.parametrize("operation", ["fsync", "fsync_dir"])
