@@ -8,6 +8,8 @@ import ctypes
 import sys
 import threading
 from collections.abc import Callable, Iterator
+from functools import partial
+from importlib import import_module
 from typing import Final
 
 GIL_SWITCH_SECONDS: Final = 0.00025
@@ -15,6 +17,8 @@ GIL_SWITCH_SECONDS: Final = 0.00025
 _usual_switch_seconds: Final = sys.getswitchinterval()
 _computing_thread_count = 0
 _lock: Final = threading.Lock()
+_imported_modules: Final[set[str]] = set()
+"""The modules that `import_in_thread` has imported. `sys.modules` also lists unfinished ones."""
 
 
 @contextlib.contextmanager
@@ -42,6 +46,13 @@ async def compute_in_thread[T](function: Callable[[], T]) -> T:
     """Run Python code that cannot pause, such as an import, in a thread."""
     with short_gil_switch_interval():
         return await asyncio.to_thread(function)
+
+
+async def import_in_thread(name: str) -> None:
+    """Import a module in a thread. Later calls for that module return at once."""
+    if name not in _imported_modules:
+        await compute_in_thread(partial(import_module, name))
+        _imported_modules.add(name)
 
 
 gc_untrack: Final[Callable[[object], None]] = ctypes.PYFUNCTYPE(None, ctypes.py_object)(

@@ -33,7 +33,7 @@ from broker.api.handlers.api_versions import api_versions_handler
 from broker.api.handlers.spec import Handler, HandlerSpec, LazyHandler
 from broker.coordinators.groups.all_kinds import all_kinds
 from ottla.protocol.api import ApiKey
-from storage.process.interpreter import compute_in_thread
+from storage.process.interpreter import compute_in_thread, import_in_thread
 
 logger = logging.getLogger(__name__)
 
@@ -154,6 +154,10 @@ async def preload_handlers() -> None:
         await compute_in_thread(partial(import_module, "broker.api.audit.audit"))
     except Exception:
         logger.exception("cannot load the audit log")
+    try:
+        await import_in_thread("broker.api.handlers.calls.serving")
+    except Exception:
+        logger.exception("cannot load the table of calls")
 
 
 def load_all_handlers() -> tuple[HandlerSpec, ...]:

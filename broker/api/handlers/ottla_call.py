@@ -8,13 +8,14 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from broker.api.handlers.calls.serving import serve
 from broker.api.handlers.spec import HandlerSpec, RequestContext
 from broker.api.security.access import Operation, RequiredAccess, ResourceType
 from ottla.protocol.api import ApiKey
 from ottla.protocol.calls.call import PROBE
 from ottla.protocol.messages.ottla_call_request import OttlaCallRequest
 from ottla.protocol.messages.ottla_call_response import OttlaCallResponse
+from storage.process.interpreter import import_in_thread
+lazy from broker.api.handlers.calls.serving import serve
 
 if TYPE_CHECKING:
     from broker.api.handlers.services import BrokerServices
@@ -23,6 +24,9 @@ if TYPE_CHECKING:
 async def handle(
     services: BrokerServices, context: RequestContext, request: OttlaCallRequest
 ) -> OttlaCallResponse:
+    # This imports the table of calls, which takes about 80 ms. The audit log needs that table too,
+    # even for a probe.
+    await import_in_thread("broker.api.handlers.calls.serving")
     if request.name == PROBE:
         return OttlaCallResponse()
     return await serve(services, context.session, request)

@@ -23,7 +23,7 @@ from ottla.protocol.calls.call import Call, CallPendingError
 from ottla.protocol.calls.table import CALLS
 from ottla.protocol.messages.ottla_call_request import OttlaCallRequest
 from ottla.protocol.messages.ottla_call_response import OttlaCallResponse
-from storage.process.interpreter import compute_in_thread
+from storage.process.interpreter import compute_in_thread, import_in_thread
 from storage.process.slicing import Work, paced
 
 if TYPE_CHECKING:
@@ -67,9 +67,13 @@ class CallHandler[ArgumentsT, ResultT]:
     handle: Callable[[CallContext, ArgumentsT], Awaitable[ResultT]]
 
 
+def _module_name_of(call: Call[Any, Any]) -> str:
+    return f"broker.api.handlers.calls.{call.family}"
+
+
 def handler_of(call: Call[Any, Any]) -> CallHandler[Any, Any]:
     """Return the handler of a call. Its module is imported on first use, for a faster start."""
-    module = import_module(f"broker.api.handlers.calls.{call.family}")
+    module = import_module(_module_name_of(call))
     handlers: Iterable[CallHandler[Any, Any]] = module.HANDLERS
     return next(handler for handler in handlers if handler.call is call)
 
@@ -107,6 +111,7 @@ async def _run_handler(
     parse = partial(_parse_arguments, call, request.arguments)
     is_short = len(request.arguments) <= _INLINE_PARSE_BYTES_MAX
     arguments = parse() if is_short else await compute_in_thread(parse)
+    await import_in_thread(_module_name_of(call))
     return await handler_of(call).handle(context, arguments)
 
 

@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import threading
 
 import pytest
 
@@ -21,6 +22,7 @@ from ottla.protocol.calls.user import NewPassword, PasswordChange
 from ottla.protocol.messages.api_versions_request import ApiVersionsRequest
 from ottla.protocol.messages.ottla_call_request import OttlaCallRequest
 from ottla.protocol.messages.ottla_call_response import OttlaCallResponse
+from storage.process import interpreter
 from tests.support.broker.authorizer import Refusing
 from tests.support.broker.dispatched import ask
 
@@ -52,6 +54,19 @@ def test_only_a_client_that_asks_sees_the_key(fake_broker, software):
 @each_call
 def test_every_call_has_a_handler(call):
     assert serving.handler_of(call).call is call
+
+
+def test_only_the_first_call_imports_its_modules_and_does_so_in_a_thread(fake_broker, monkeypatch):
+    imports = []
+
+    def note_import(name):
+        imports.append((name, threading.current_thread() is threading.main_thread()))
+
+    monkeypatch.setattr(interpreter, "_imported_modules", set())
+    monkeypatch.setattr(interpreter, "import_module", note_import)
+    for _ in range(2):
+        send(fake_broker, table.CLIENTS_BUSIEST.name)
+    assert imports == [(serving.__name__, False), ("broker.api.handlers.calls.clients", False)]
 
 
 @each_call
