@@ -2,6 +2,9 @@
 
 A search finds the entries that contain all its words, in the text on the page or in the raw line.
 It runs in time-limited steps, and the page states whether it is finished.
+
+The pages follow the order in which the entries were written. An entry can be written long after its
+own time, so each page is sorted by that time, as the output of `ottla audit` is.
 """
 
 from __future__ import annotations
@@ -19,7 +22,7 @@ from ottla.client.consuming.fetcher import ConsumerRecord
 from ottla.core.health.problems import AUDIT_LOG_SUBJECT, ProblemKind
 from ottla.core.identifiers import AUDIT_TOPIC
 from ottla.core.security.acls import Operation, ResourceType
-from ottla.tools.audit.entries import Search, ShownEntry
+from ottla.tools.audit.entries import Search, ShownEntry, timestamp_ms_of
 from ottla.tools.search import Decoder, Filter
 
 
@@ -60,7 +63,8 @@ def show(request: PageRequest) -> TemplateView:
     values = {"settings": settings, "step": step, "is_search": bool(search.words)}
     values["has_default_topic"] = settings.audit_topic == AUDIT_TOPIC
     values["warnings"] = _warnings(request.user.node.call(DescribeHealth()).findings)
-    return TemplateView("audit.html", {**values, "rows": [*map(ShownEntry.parse, step.lines)]})
+    lines = sorted(step.lines, key=lambda line: timestamp_ms_of(line) or 0, reverse=True)
+    return TemplateView("audit.html", {**values, "rows": [*map(ShownEntry.parse, lines)]})
 
 
 def _warnings(findings: list[tuple[str, str]]) -> list[str]:

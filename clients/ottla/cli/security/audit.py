@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import math
 from typing import Annotated, Final, NamedTuple
 
 import typer
@@ -83,11 +84,18 @@ def audit(
         settings = _read_settings(admin) if topic is None else None
         log = _open_log(admin, topic, settings)
         _warn_of_missing_beginning(log, from_ms, until_ms)
-        has_match = False
+        has_match, is_sorted, newest_ms = False, True, -math.inf
         undos = UndoCollector()
         for line in log.lines(search, from_ms, until_ms):
             _print_entry(line, undos, json_output=json_output)
             has_match = True
+            is_sorted &= line.timestamp_ms >= newest_ms
+            newest_ms = max(newest_ms, line.timestamp_ms)
+    if not is_sorted:
+        note(
+            "warning: some entries were written so late that they are printed out of order; "
+            "choose a shorter time with --from and --until"
+        )
     for warning in settings.warnings if settings is not None else ():
         note(f"warning: the history is incomplete. {warning}")
     if log.offline_partitions:

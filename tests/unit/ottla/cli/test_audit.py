@@ -214,3 +214,10 @@ def test_a_user_without_the_right_is_refused_clearly(history: CommandLine) -> No
 )
 def test_wrong_usage_is_refused(history: CommandLine, arguments: list[str]) -> None:
     assert history("audit", *arguments).code == 2
+
+
+def test_an_entry_that_is_too_late_to_be_sorted_causes_a_warning(
+    history: CommandLine, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(log, "SORTING_BYTES_MAX", 0)
+    assert "out of order" in " ".join(history("audit").errors.split())
