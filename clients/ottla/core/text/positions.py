@@ -251,7 +251,8 @@ def _parse_partition_offsets(text: str, partitions: int | None) -> dict[int, int
     is_of_other_topic = partitions is not None and min(cursor) >= partitions
     if resembles_time_of_day(text) and (is_of_other_topic or text != cursor_text(cursor)):
         raise ConfigError(
-            f"'{text}' is no cursor of this topic; for a time of day, write 'today {text}' (UTC)"
+            f"write 'today {text}' (UTC) for a time of day, because '{text}' resembles a partition "
+            f"and an offset; other times are written as {TIME_FORMS}"
         )
     if is_of_other_topic:
         raise UnknownPartitionError(
