@@ -1,6 +1,6 @@
 """The console's export: it streams all records that match a search as JSON Lines or CSV.
 
-Records are written oldest first.
+Each partition keeps its order, and the partitions are merged by time.
 """
 
 from __future__ import annotations
@@ -60,7 +60,7 @@ def export(request: PageRequest) -> Download:
     if kind not in ("jsonl", "csv"):
         raise Problem(422, f"there is no export as '{kind}'; use jsonl or csv")
     listing = RecordListing(request, request.path["topic"])
-    scan = Scan(listing.reader, listing.complete_ranges(), listing.filter)
+    scan = Scan(listing.reader, listing.complete_ranges(), listing.filter, in_order=True)
     # Without the byte-order mark, Excel reads UTF-8 as the system's code page.
     first = "\ufeff".encode() + encode_csv_rows([CSV_COLUMNS]) if kind == "csv" else b""
     write = _encode_csv if kind == "csv" else _encode_json_lines

@@ -2,12 +2,17 @@
 
 A search runs in time-limited *steps*, one for each page request. A *cursor* holds, for each
 partition, the offset at which the next step continues.
+
+A page claims to be sorted by time only if it and all pages before it are. The link to the next page
+therefore has the parameter `reached`: the last timestamp so far, or "unsorted".
 """
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
+from itertools import pairwise
 from typing import Final
 from zoneinfo import ZoneInfo
 
@@ -29,6 +34,7 @@ from ottla.core.text.positions import (
 )
 from ottla.tools.search import Filter, Scan
 from ottla.tools.search.offsets import needed_end
+from ottla.tools.search.scan import is_large_key_search
 
 FILTER_PARAMETERS: Final = ("key", "text", "path", "equals", "filter")
 PARTITIONS_PER_PAGE_MAX: Final = 256
@@ -41,19 +47,36 @@ begins with small fetches.
 """
 EXPORT_WAIT_MS: Final = 5_000
 """How long an export waits for open transactions. A browser shows nothing meanwhile."""
+_UNSORTED: Final = "unsorted"
+_BEYOND_ANY_LOG: Final = 10**18 - 1
+"""The highest offset that a cursor can have."""
 
 
 @dataclass(frozen=True, slots=True)
 class SearchResult:
     """The result of one step of a search.
 
-    `searched` and `left` count offsets. `cursor` is None after the last step.
+    `searched` and `left` count offsets. `cursor` is None after the last step. `is_sorted`
+    is whether the records of all pages so far are known to be sorted by time.
     """
 
     records: list[ConsumerRecord]
     cursor: dict[int, int] | None
     searched: int
     left: int
+    is_sorted: bool = False
+
+
+def _time_reached(earlier: str, records: list[ConsumerRecord], newest_first: bool) -> str:
+    """Return the parameter `reached` after a page with these records. `earlier` is its value
+    before the page, and is empty until the first record.
+    """
+    if earlier and not re.fullmatch("-?[0-9]{1,19}", earlier):
+        return _UNSORTED
+    times = ([int(earlier)] if earlier else []) + [record.timestamp for record in records]
+    if any(a < b if newest_first else a > b for a, b in pairwise(times)):
+        return _UNSORTED
+    return str(times[-1]) if times else ""
 
 
 def _include_same_day(start: Position | None, until: Position | None) -> Position | None:
@@ -189,14 +212,33 @@ class RecordListing:
         is_later_step = bool(after or before)
         unsearched_ranges = self._limit_ranges(after, before, ranges)
         seconds = SEARCH_STEP_SECONDS if is_later_step else FIRST_SEARCH_STEP_SECONDS
-        result = self.search(unsearched_ranges, not self.is_oldest_first, RECORDS_PER_PAGE, seconds)
-        searched = self.reader.count(ranges) - result.left
-        result = SearchResult(
-            [*filter(keeps, result.records)], result.cursor, searched, result.left
+        newest_first = not self.is_oldest_first
+        in_order = not is_large_key_search(self.reader, ranges, self.filter)
+        step = self.search(
+            unsearched_ranges, newest_first, RECORDS_PER_PAGE, seconds, in_order=in_order
         )
+        records = [*filter(keeps, step.records)]
+        # A live page adds records as they arrive, whatever their timestamps.
+        reached = _UNSORTED
+        if in_order and not self.is_live:
+            earlier = self._query.get("reached", "") if is_later_step else ""
+            reached = _time_reached(earlier, records, newest_first)
+        searched = self.reader.count(ranges) - step.left
+        result = SearchResult(records, step.cursor, searched, step.left, reached != _UNSORTED)
+        cursor = self._offline_cursor(after or before) | (step.cursor or {})
         return result, {
-            "after" if self.is_oldest_first else "before": cursor_text(result.cursor or {})
+            "before" if newest_first else "after": cursor_text(cursor),
+            "reached": reached or None,
         }
+
+    def _offline_cursor(self, position: Position | None) -> dict[int, int]:
+        """Return where each partition without a leader continues when it has one again.
+
+        `position` is where this page began, and None on the first page.
+        """
+        if position is None or position.cursor is None:
+            return dict.fromkeys(self.offline, 0 if self.is_oldest_first else _BEYOND_ANY_LOG)
+        return {index: position.cursor.get(index, 0) for index in self.offline}
 
     def search(
         self,
@@ -204,8 +246,10 @@ class RecordListing:
         newest_first: bool,
         limit: int,
         seconds: float = FIRST_SEARCH_STEP_SECONDS,
+        *,
+        in_order: bool = False,
     ) -> SearchResult:
-        scan = Scan(self.reader, ranges, self.filter, newest_first)
+        scan = Scan(self.reader, ranges, self.filter, newest_first, in_order=in_order)
         records = scan.step(limit, seconds)
         return SearchResult(
             records, None if scan.is_done else scan.cursor, scan.searched, scan.left

@@ -179,7 +179,7 @@
 
   function addStep(page) {
     list.append(...page.getElementById("records").children);
-    byId("searched").textContent = page.getElementById("searched").textContent;
+    for (const id of ["order", "searched"]) byId(id).textContent = page.getElementById(id).textContent;
     showProgress(page.getElementById("progress"));
     for (const notice of [...page.getElementById("notices").children]) {
       const isSame = (one) => (notice.id ? one.id === notice.id : one.textContent === notice.textContent);

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 import sys
 import time
 from collections.abc import Callable, Iterator, Mapping
@@ -13,6 +12,7 @@ from ottla.client.consuming.fetcher import ConsumerRecord
 from ottla.core.text.positions import Position, cursor_text, time_text
 from ottla.tools.search import Filter, Scan, TopicLog
 from ottla.tools.search.offsets import offsets_at
+from ottla.tools.search.scan import is_large_key_search
 
 _RECORDS_PER_SCAN_STEP: Final = 2_000
 _SECONDS_PER_SCAN_STEP: Final = 0.5
@@ -40,6 +40,7 @@ class StoredRecords:
         self._timestamps = wanted.timestamps if wanted else None
         self._shown_at = time.monotonic()
         """When the command last printed records or its progress."""
+        self._has_only_last = False
         self.ranges = dict(ranges)
         self.next_offsets = {index: offsets.stop for index, offsets in ranges.items()}
         """Where a command continues that also prints new records."""
@@ -68,17 +69,21 @@ class StoredRecords:
         """
         newest_ranges: dict[int, range] = {}
         scan = Scan(
-            self._log, self.ranges, self._filter, newest_first=True, on_window=self._show_progress
+            self._log,
+            self.ranges,
+            self._filter,
+            newest_first=True,
+            on_window=self._show_progress,
+            in_order=True,
         )
         while count and not scan.is_done:
-            # The step has no time limit. A step that ran out of time could return an older match
-            # before it has found a newer one.
-            for record in scan.step(min(count, _RECORDS_PER_SCAN_STEP), seconds=math.inf):
+            for record in scan.step(min(count, _RECORDS_PER_SCAN_STEP)):
                 range_so_far = newest_ranges.get(record.partition)
                 stop = record.offset + 1 if range_so_far is None else range_so_far.stop
                 newest_ranges[record.partition] = range(record.offset, stop)
                 count -= 1
         self.ranges = newest_ranges
+        self._has_only_last = True
 
     def has_at_least(self, count: int) -> bool:
         """Return whether the ranges have `count` records that match."""
@@ -86,10 +91,18 @@ class StoredRecords:
         return sum(map(len, self._scan_batches(scan, count))) == count
 
     def read(self, count: int | None) -> Iterator[list[ConsumerRecord]]:
-        """Yield up to `count` records in batches, oldest first."""
+        """Yield up to `count` records in batches, merging the partitions by time.
+
+        A search for a key in a large topic yields the records of the key's partitions first.
+        """
         if not self.ranges:
             return
-        scan = Scan(self._log, self.ranges, self._filter, on_window=self._show_progress)
+        in_order = self._has_only_last or not is_large_key_search(
+            self._log, self.ranges, self._filter
+        )
+        scan = Scan(
+            self._log, self.ranges, self._filter, on_window=self._show_progress, in_order=in_order
+        )
         yield from self._scan_batches(scan, count)
         if self._is_interrupted() and not scan.is_done:
             note(f"Stopped before the end; to continue, use --from {cursor_text(scan.cursor)}")

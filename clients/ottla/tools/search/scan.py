@@ -10,8 +10,14 @@ tests many batches at once, then single batches, then single records. Only the r
 decoded.
 
 Within a partition, records are returned in offset order. Partitions are merged by timestamp: the
-scan always continues in the partition that has progressed least. If a step runs out of time, it
-returns the matches that it has found, although another partition may have earlier ones.
+scan always continues in the partition that has progressed least.
+
+A scan *in order* returns a match only when all other partitions have been searched up to its time.
+All steps together are then sorted by time, provided that each partition is. Sorting a partition's
+late records would need unbounded memory, and a cursor could not describe the progress.
+
+Any other scan returns matches as soon as it can. It searches a key's own partitions first, and a
+step that runs out of time returns all that it has found.
 """
 
 from __future__ import annotations
@@ -54,6 +60,8 @@ UNFILTERED_SECONDS: Final = 10.0
 step read every partition, and so return the records in timestamp order. A filter that only compares
 timestamps has this limit too, until it rejects a record.
 """
+SORTED_KEY_SEARCH_OFFSETS_MAX: Final = 100_000
+"""The most offsets (inclusive) in which a waiting user's search for a key runs in order."""
 _CODEC_POSITION: Final = ATTRIBUTES_POSITION + 1
 
 
@@ -63,17 +71,24 @@ def size_of(record: ConsumerRecord) -> int:
     return len(record.key or b"") + len(record.value or b"") + headers + 100
 
 
+def is_large_key_search(log: TopicLog, ranges: Mapping[int, range], wanted: Filter | None) -> bool:
+    """Return whether a scan in order would delay the first matches of a key too much.
+
+    Such a scan reads all partitions, although the matches are almost always in one of them.
+    """
+    if wanted is None or len(ranges) < 2 or not wanted.key_partitions(len(log.partitions)):
+        return False
+    return log.count(ranges) > SORTED_KEY_SEARCH_OFFSETS_MAX
+
+
 @dataclass(slots=True)
 class _PartitionScan:
     index: int
     unread: range
-    is_key_partition: bool
-    """Whether a default partitioner would put the wanted key into this partition.
-
-    Such partitions are searched first.
-    """
+    is_preferred: bool
+    """Whether the partition is searched first, because the wanted key probably is in it."""
     timestamp: float
-    """The timestamp at the place that was read last."""
+    """The timestamp at the place that was read last. It is infinite before the first record."""
     window_bytes: int
     pending: deque[ConsumerRecord] = field(default_factory=deque)
     """Matches that were not returned yet."""
@@ -88,6 +103,7 @@ class Scan:
 
     `ranges` has the offsets to search in each partition, which must lie within the result of
     `log.ranges`. `on_window` is called after each window, to show the progress of a long step.
+    With `in_order`, the order of the matches takes precedence over returning them early.
     """
 
     def __init__(
@@ -97,18 +113,21 @@ class Scan:
         wanted: Filter | None = None,
         newest_first: bool = False,
         on_window: Callable[[Scan], None] | None = None,
+        *,
+        in_order: bool = False,
     ) -> None:
+        self._in_order = in_order
         self._on_window = on_window
         self._is_selective = wanted is not None and wanted.reads_contents
         """Whether the caller's time limit applies (`UNFILTERED_SECONDS`)."""
         self._log = log
         self._filter = wanted or None
         self._backwards = newest_first
-        key_partitions = wanted.key_partitions(len(log.partitions)) if wanted else set()
+        preferred = wanted.key_partitions(len(log.partitions)) if wanted and not in_order else set()
         timestamp = math.inf if newest_first else -math.inf
         window_bytes = WINDOW_BYTES_MIN * (4 if self._is_selective else 1)
         self._partitions = [
-            _PartitionScan(index, offsets, index in key_partitions, timestamp, window_bytes)
+            _PartitionScan(index, offsets, index in preferred, timestamp, window_bytes)
             for index, offsets in ranges.items()
         ]
         self._ranges = dict(ranges)
@@ -146,9 +165,12 @@ class Scan:
     ) -> list[ConsumerRecord]:
         """Return the next matches: up to `limit` and `bytes_max`, or those found in `seconds`.
 
-        Every step makes progress. It overruns its time by at most one window or one record. Raises
+        Every step makes progress. It overruns its time by at most one window or one record. A scan
+        in order first needs up to `seconds` more, and one window of each partition. Raises
         DecodeError at an unreadable batch, after the matches before it have been returned.
         """
+        if self._in_order:
+            self._open_partitions(limit, seconds)
         started = time.monotonic()
         queue = [
             self._heap_entry(n)
@@ -165,10 +187,12 @@ class Scan:
             if partition.pending:
                 records.append(partition.pending.popleft())
                 size_bytes += size_of(records[-1])
+            elif is_past_deadline and self._in_order:
+                break  # this partition may have a match that precedes the pending ones
             elif is_past_deadline:
                 continue
             else:
-                deadline = started + (seconds if self._is_selective else UNFILTERED_SECONDS)
+                deadline = self._deadline(started, seconds)
                 try:
                     self._search(partition, limit, deadline)
                 except DecodeError:  # the scan reaches this batch again after the earlier matches
@@ -220,12 +244,29 @@ class Scan:
         partition.window_bytes = min(WINDOW_BYTES_MAX, partition.window_bytes * 4)
         return count
 
+    def _deadline(self, started: float, seconds: float) -> float:
+        return started + (seconds if self._is_selective else UNFILTERED_SECONDS)
+
+    def _open_partitions(self, limit: int, seconds: float) -> None:
+        """Search the first window of each partition, to learn the time at which it continues.
+
+        No partition is left out when the time is up. A cursor has no timestamps, so a scan that
+        resumes from it would open the same partitions again, and never return a match.
+        """
+        started = time.monotonic()
+        for partition in self._partitions:
+            if partition.unread and math.isinf(partition.timestamp):
+                with contextlib.suppress(DecodeError):  # `step` reaches this batch again
+                    self._search(partition, limit, self._deadline(started, seconds))
+                if self._on_window is not None:
+                    self._on_window(self)
+
     def _heap_entry(self, number: int) -> tuple[bool, float, bool, int]:
         """Return a partition's entry in the heap. The partition with the least entry is next."""
         partition = self._partitions[number]
         timestamp = partition.pending[0].timestamp if partition.pending else partition.timestamp
         timestamp = -timestamp if self._backwards else timestamp
-        return not partition.is_key_partition, timestamp, not partition.pending, number
+        return not partition.is_preferred, timestamp, not partition.pending, number
 
     def _remaining_ranges(self) -> dict[int, range]:
         return {
@@ -273,9 +314,8 @@ class Scan:
             last_header = read_header(group[-1])
             self._mark_searched(partition, last_header.base_offset, last_header.next_offset)
             if self._filter is not None:
-                partition.timestamp = (
-                    last_header.base_timestamp if self._backwards else last_header.max_timestamp
-                )
+                # Also backwards: with LogAppendTime, `base_timestamp` is the time of no record.
+                partition.timestamp = last_header.max_timestamp
             if time.monotonic() >= deadline and partition.unread != unread_before:
                 return
         self._mark_searched(partition, window.start, window.stop)

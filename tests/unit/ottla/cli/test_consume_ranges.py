@@ -147,3 +147,14 @@ def test_a_value_after_key_names_the_filter(ottla, options):
     done = ottla("consume", "t", *options, "--to-end")
     assert done.code == 2
     assert "--with-key" in done.errors
+
+
+@pytest.mark.parametrize(
+    ("options", "expected"), [(["--to-end"], range(10)), (["--last", "2"], [8, 9])]
+)
+def test_a_key_that_is_in_several_partitions_is_printed_by_time(ottla, options, expected):
+    ottla.kafka.create("grown", 5)
+    for n in range(10):
+        record = (b"moved", b'{"n": %d}' % n, (), NOON_MS + n)
+        ottla.kafka.append("grown", n % 5, build_batch([record]))
+    assert numbers(ottla("consume", "grown", "--with-key", "moved", *options)) == list(expected)
