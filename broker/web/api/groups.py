@@ -143,14 +143,15 @@ def delete(call: ValidatedApiRequest[None, None]) -> None:
 
 def reset(call: ValidatedApiRequest[None, Reset]) -> ResetPlan:
     view = GroupWithOffsets(call.user, call.path["group"])
-    plan, note, warning = view.plan_reset(call.body.to, call.body.topic, str(call.body.partition))
-    if call.body.execute:
-        view.set_offsets({(step.topic, step.partition): step.new_offset for step in plan})
-    offsets = [
-        ResetOffset(step.topic, step.partition, step.offset, step.new_offset, step.new_lag)
-        for step in plan
-    ]
-    return ResetPlan(call.body.execute, offsets, note or warning)
+    plan = view.plan_reset(call.body.to, call.body.topic, str(call.body.partition))
+    applied = view.apply_reset(plan.basis, "send the request again") if call.body.execute else {}
+    offsets = []
+    for step in plan.steps:
+        new_offset = applied.get((step.topic, step.partition), step.new_offset)
+        offsets.append(
+            ResetOffset(step.topic, step.partition, step.offset, new_offset, step.new_lag)
+        )
+    return ResetPlan(call.body.execute, offsets, plan.note or plan.warning)
 
 
 _GROUP_PATH: Final = "/v1/groups/{group}"

@@ -6,25 +6,24 @@ resolve a path segment such as "..".
 
 from __future__ import annotations
 
-import hashlib
 import shlex
 import time
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
-import msgspec
-
-from broker.http.site.messages import DescribeLags
+from broker.http.site.messages import BODY_BYTES_MAX, DescribeLags
 from broker.http.site.problems import EXPECTED_ERRORS, Problem, problem_from_exception
 from broker.web.console.group_watch import LagTracker, lag_trend_text
 from broker.web.console.overview import plot
 from broker.web.console.page import PageDeclaration, PageRequest, Redirect, TemplateView, link
 from broker.web.console.replaced_offsets import ReplacedOffsets
 from broker.web.groups import GroupWithOffsets
+from broker.web.stale_plans import refuse_stale_form
 from broker.web.user_request import UserRequest
 from ottla.client.inspection.group_progress import CAUSES, Progress, total_lag
+from ottla.client.inspection.plan_basis import Basis
 from ottla.client.model import GroupMember
 from ottla.core.health.lag import age_text
 from ottla.core.security.acls import Operation, ResourceType
@@ -37,9 +36,6 @@ SKIP_ONE: Final = "skip one"
 _GROUP_RESOURCE: Final = ResourceType.GROUP
 _LAG_TRACKER: Final = LagTracker()
 _REPLACED_OFFSETS: Final = ReplacedOffsets()
-
-_PlanSteps: TypeAlias = dict[str, list[tuple[int, int | None, int]]]
-"""A reset's plan as its form carries it: (partition, present offset, new offset), by topic."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -125,12 +121,14 @@ def show_group(request: PageRequest) -> TemplateView:
         "undo_command": shlex.join(["ottla", *undo_arguments(group_id, replaced)]),
         "members": members,
         "has_hidden_topics": has_hidden_topics,
-        "offsets_digest": _offsets_digest(view),
+        "basis": Basis({}, view.basis()),
         "skip_one": SKIP_ONE,
         "page": page,
         "lag": lag,
         "is_partial": is_partial or has_hidden_topics,
-        "trend": lag_trend_text(samples, lacks_consumer="no consumer" in causes),
+        "trend": lag_trend_text(
+            samples, lacks_consumer=any(row.lag and not row.members for row in rows)
+        ),
         "plot": plot("Lag", samples, {"records": "lag"}, "{:,.0f}".format),
         "oldest": min(
             rows_with_timestamp, key=lambda row: row.oldest_timestamp_ms or 0, default=None
@@ -173,16 +171,13 @@ def delete(request: PageRequest) -> Redirect:
         raise Problem(422, "confirm that the group's offsets may be deleted")
     view = GroupWithOffsets(request.user, _group_id(request))
     # The coordinator rejects a group with members, and its error is the more useful one.
-    if view.group.is_idle and request.form.get("shown") != _offsets_digest(view):
-        raise Problem(
-            409, "the group is not deleted, because its offsets have changed; check them below"
+    if view.group.is_idle:
+        basis = request.form.get("basis", "")
+        refuse_stale_form(
+            request.user, basis, "the group is not deleted", "check the offsets below"
         )
     request.user.admin.delete_groups([_group_id(request)])
     return Redirect(link("/groups", done="group-deleted"))
-
-
-def _offsets_digest(view: GroupWithOffsets) -> str:
-    return hashlib.sha256(repr(sorted(view.offsets.items())).encode()).hexdigest()
 
 
 def show_reset(request: PageRequest) -> TemplateView:
@@ -195,49 +190,31 @@ def show_reset(request: PageRequest) -> TemplateView:
         partitions = request.query.get("partition", "")
         is_skip = to.lower() == SKIP_ONE
         try:
-            plan, note, warning = (
-                (view.plan_skip(topic, partitions), None, None)
+            plan = (
+                view.plan_skip(topic, partitions)
                 if is_skip
                 else view.plan_reset(to, topic, partitions)
             )
         except EXPECTED_ERRORS as error:
             return TemplateView("reset.html", {**values, "problem": problem_from_exception(error)})
-        steps: _PlanSteps = {}
-        for step in plan:
-            steps.setdefault(step.topic, []).append((step.partition, step.offset, step.new_offset))
         values |= {
             "plan": plan,
-            "note": note,
-            "warning": warning,
             "is_skip": is_skip,
             "omits_topics": topic is None and _has_hidden_topics(request),
-            "offsets": msgspec.json.encode(steps).decode(),
         }
     return TemplateView("reset.html", values)
 
 
 def reset(request: PageRequest) -> Redirect:
-    """Set exactly the offsets that the plan showed, even if the logs have grown since.
+    """Set the offsets that the plan showed, even if the logs have grown since.
 
-    Raises Problem 409 if the group's offsets have changed. The page then shows a new plan.
+    Raises Problem 409 if the plan is stale. The page then shows a new plan.
     """
-    try:
-        steps = msgspec.json.decode(request.form.get("offsets", ""), type=_PlanSteps)
-    except msgspec.DecodeError, ValueError:
-        raise Problem(400, "the form has no plan; show the plan again") from None
-    shown = {(name, index): offset for name in steps for index, offset, _ in steps[name]}
-    planned = {(name, index): offset for name in steps for index, _, offset in steps[name]}
-    if not all(0 <= offset < 2**63 for offset in planned.values()):
-        raise Problem(400, "the plan has an impossible offset; show the plan again")
     view = GroupWithOffsets(request.user, _group_id(request))
-    offsets = view.offsets
-    if any(offsets.get(key) != offset for key, offset in shown.items()):
-        raise Problem(
-            409, "nothing is reset, because the group's offsets have changed; check the new plan"
-        )
-    view.set_offsets(planned)
+    applied = view.apply_reset(request.form.get("basis", ""), "check the new plan")
     _LAG_TRACKER.forget((request.user.principal, request.user.groups, _group_id(request)))
-    reset_id = _REPLACED_OFFSETS.add(_group_id(request), shown)
+    replaced = {key: view.offsets.get(key) for key in applied}
+    reset_id = _REPLACED_OFFSETS.add(_group_id(request), replaced)
     return Redirect(link("/group", id=_group_id(request), done="reset", reset=reset_id))
 
 
@@ -257,5 +234,6 @@ PAGES: Final = (
     PageDeclaration("/groups", "groups", show_groups),
     PageDeclaration("/topics/{topic}/consumers", "topics", show_groups),
     PageDeclaration("/group", "groups", show_group, {"delete": delete}),
-    PageDeclaration("/group/reset", "groups", show_reset, {"reset": reset}),
+    # The form of a reset can name a thousand topics.
+    PageDeclaration("/group/reset", "groups", show_reset, {"reset": reset}, BODY_BYTES_MAX),
 )

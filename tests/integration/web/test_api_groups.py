@@ -207,8 +207,8 @@ def test_one_record_is_skipped_in_one_partition(cluster, http, topic):
             re.search(rf'href="([^"]*)" aria-label="Skip one record in {topic}-2"', page)[1]
         )
         plan = http.get(skip)
-        offsets = html.unescape(re.search(r'name="offsets" value="([^"]*)"', plan.text)[1])
-        http.post(skip, data={"action": "reset", "token": web.token_of(plan), "offsets": offsets})
+        basis = html.unescape(re.search(r'name="basis" value="([^"]*)"', plan.text)[1])
+        http.post(skip, data={"action": "reset", "token": web.token_of(plan), "basis": basis})
         assert admin.committed_offsets(topic) == {(topic, 0): 1, (topic, 1): 1, (topic, 2): 2}
 
 

@@ -8,6 +8,7 @@ import pytest
 from ottla.client import Admin, Producer
 from tests.support.client.command_line import ottla
 from tests.support.http import web
+from tests.support.waiting import wait_until
 
 
 @pytest.fixture
@@ -68,3 +69,53 @@ def test_the_page_after_a_reset_has_the_command_that_undoes_it(cluster, http, ad
     ottla(cluster.bootstrap, html.unescape(command[1]))
     assert admin.committed_offsets(topic) == {(topic, 0): 3}
     assert "no longer has the offsets" in web.text_of(http.get(f"{location}0"))
+
+
+def test_new_records_and_commits_elsewhere_leave_a_plan_valid(cluster, http, admin, topic):
+    url = f"/console/group/reset?id={topic}&topic={topic}&partition=0&to=latest"
+    form = hidden_fields(http.get(url))
+    with Producer(cluster.bootstrap) as producer:
+        producer.send(topic, b"x", partition=0)
+    admin.set_offsets(topic, {(topic, 1): 0})
+    assert http.post(url, data=form).status_code == 303
+    assert admin.committed_offsets(topic) == {(topic, 0): 10, (topic, 1): 0}
+
+
+def test_a_reset_of_a_whole_topic_is_refused_if_the_topic_has_grown(http, admin, topic):
+    url = f"/console/group/reset?id={topic}&topic={topic}&to=earliest"
+    form = hidden_fields(http.get(url))
+    admin.create_partitions(topic, 4)
+    wait_until(lambda: f"{topic} 3 " in web.text_of(http.get(url)))
+    assert "partitions of topic" in web.text_of(http.post(url, data=form))
+    assert admin.committed_offsets(topic) == {(topic, 0): 3}
+
+
+def test_a_share_group_is_not_reset_to_an_offset_that_is_deleted(http, admin, topic):
+    group = f"{topic}-workers"
+    admin.set_share_offsets(group, {(topic, 0): 8})
+    url = f"/console/group/reset?id={group}&to=offset 2"
+    form = hidden_fields(http.get(url))
+    admin.delete_records({(topic, 0): 5})
+    refusal = http.post(url, data=form)
+    assert "whose log starts at 5" in web.text_of(refusal)
+    assert http.post(url, data=hidden_fields(refusal)).status_code == 303
+    assert admin.share_offsets(group)[topic, 0].start_offset == 5
+
+
+@pytest.mark.parametrize("basis", ["", "[]", '{"topics":{"t":{}}}'])
+def test_a_form_without_a_valid_basis_resets_nothing(http, admin, topic, basis):
+    url = f"/console/group/reset?id={topic}&to=latest"
+    assert http.post(url, data={**hidden_fields(http.get(url)), "basis": basis}).status_code == 409
+    assert admin.committed_offsets(topic) == {(topic, 0): 3}
+
+
+def test_a_group_is_not_deleted_if_its_offsets_have_changed(http, admin, topic):
+    url = f"/console/group?id={topic}"
+    form = {**hidden_fields(http.get(url)), "confirm": "on"}
+    admin.set_offsets(topic, {(topic, 1): 0})
+    assert http.post(url, data=form).status_code == 409
+
+
+def test_the_page_marks_an_offset_outside_its_log(http, admin, topic):
+    admin.delete_records({(topic, 0): 5})
+    assert "Outside the log in 1 partition" in web.text_of(http.get(f"/console/group?id={topic}"))

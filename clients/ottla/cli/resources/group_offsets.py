@@ -41,6 +41,8 @@ from ottla.core.errors import ErrorCode, OttlaError, ProtocolError
 from ottla.core.text.offset_lists import NO_OFFSET, parse_offset_lists, undo_arguments
 from ottla.core.text.positions import check_offset
 lazy from ottla.cli.resources import offset_files
+lazy from ottla.client.inspection.plan_basis import basis_of, check_basis, group_basis_of
+lazy from ottla.client.model import OffsetSpec
 
 if TYPE_CHECKING:
     from ottla.client.admin import Admin
@@ -204,6 +206,7 @@ def reset_offsets(
             partitions = sorted(given.offsets)
         if group.is_new:
             note(f"warning: {unknown_group_text(admin, group_id)}")
+        described = admin.describe_topics(sorted({name for name, _ in partitions}))
         # `logs` has the start and end offset of each partition.
         logs = logs_of(admin, partitions)
         if to_offset is not None and to_offset > (end := max(logs.ends.values(), default=0)):
@@ -225,6 +228,15 @@ def reset_offsets(
                 raise typer.BadParameter(group.why_in_use)
             report_expected_refusal(group.why_in_use, dry_run=dry_run)
         if execute:
+            targets = {p: offset for p, offset in plan.items() if offset is not None}
+            covered = partitions if topics or offset_lists else None
+            basis = basis_of(
+                described,
+                all_partitions=given is None and not any(":" in text for text in topics),
+                targets=dict.fromkeys(targets, OffsetSpec.EARLIEST) if to_earliest else targets,
+                group=group_basis_of(group_id, group.committed, covered, is_share=group.is_share),
+            )
+            plan = {**plan, **check_basis(admin, basis)}
             _apply(admin, group, plan)
     if json_output:
         print_json(_plan_document(group, logs, plan, execute=execute))

@@ -28,10 +28,18 @@ if TYPE_CHECKING:
     from ottla.client.connections.leaders import TopicPartition
 
 Cause = Literal[
-    "no leader", "no consumer", "open transaction", "no commit", "stuck", "not fetching"
+    "no leader",
+    "outside the log",
+    "no consumer",
+    "open transaction",
+    "no commit",
+    "stuck",
+    "not fetching",
 ]
 CAUSES: Final[Mapping[Cause, str]] = {
     "no leader": "the partition has no leader that responds, so its lag is not known",
+    "outside the log": "the offset is before the log's start or beyond its end. A consumer with "
+    "default settings skips to the end, so reset the offset before you start one",
     "no consumer": "records wait, and no member of the group has the partition",
     "open transaction": "consumers with read_committed wait until a producer ends its transaction",
     "no commit": "nothing is committed yet, so the whole log counts. The consumer is stuck, does "
@@ -281,7 +289,11 @@ def _add_lag_and_cause(
     offset, timestamp_ms = oldest or (None, None)
     last_stable_offset = None if backlog is None else backlog.last_stable_offset
     cause: Cause | None = None
-    if lag and not row.members:
+    # A share group moves up to the log's start by itself, and skips nothing.
+    lowest_offset = 0 if positions.is_share else log.start
+    if row.offset is not None and not lowest_offset <= row.offset <= log.stop:
+        cause = "outside the log"
+    elif lag and not row.members:
         cause = "no consumer"
     elif offset is not None and last_stable_offset is not None and last_stable_offset <= offset:
         cause = "open transaction"

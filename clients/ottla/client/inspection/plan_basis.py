@@ -14,8 +14,9 @@ The console calls `refuse_stale_form` (broker/web/stale_plans.py), which respond
 
 from __future__ import annotations
 
+import contextlib
 import hashlib
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
@@ -47,7 +48,10 @@ class TopicBasis:
     partition_count: int | None = None
     """None if the plan does not depend on the set of partitions."""
     targets: dict[int, int] = field(default_factory=dict)
-    """An offset by partition. It must lie between the log's start and end, both inclusive."""
+    """An offset by partition. It must lie between the log's start and end, both inclusive.
+
+    `OffsetSpec.EARLIEST` means the log's start at the time of the check.
+    """
 
 
 @dataclass(frozen=True, slots=True)
@@ -123,13 +127,35 @@ def parse_basis(text: str) -> Basis:
         raise StalePlanError("the form is incomplete or outdated") from None
 
 
-def check_basis(admin: Admin, basis: Basis) -> None:
-    """Raise StalePlanError if the cluster's present state differs from a plan's basis."""
+def check_basis(admin: Admin, basis: Basis) -> dict[TopicPartition, int]:
+    """Raise StalePlanError if the cluster's present state differs from a plan's basis.
+
+    Returns the plan's targets, with the present log start in place of `OffsetSpec.EARLIEST`.
+    """
     _check_topics(admin, basis.topics)
     if basis.group is not None:
         _check_group(admin, basis.group)
     # The log start moves most often, so it is checked last.
-    _check_targets(admin, basis.topics)
+    return _checked_targets(admin, basis.topics)
+
+
+@contextlib.contextmanager
+def unchanged_topics(admin: Admin, names: Collection[str]) -> Iterator[None]:
+    """Raise StalePlanError after the block if one of these topics has changed during it.
+
+    A command wraps its prompt in this. A topic that does not exist must still not exist.
+    """
+
+    def describe_existing() -> list[TopicDescription]:
+        return [topic for topic in admin.list_topics(internal=True) if topic.name in names]
+
+    basis = basis_of(describe_existing() if names else [], all_partitions=True)
+    yield
+    check_basis(admin, basis)
+    if missing := {*names}.difference(basis.topics):
+        for topic in describe_existing():
+            if topic.name in missing:
+                raise StalePlanError(f"topic '{topic.name}' was created meanwhile")
 
 
 def _check_topics(admin: Admin, topics: Mapping[str, TopicBasis]) -> None:
@@ -164,21 +190,24 @@ def _check_group(admin: Admin, group: GroupBasis) -> None:
         raise StalePlanError("the group's offsets have changed")
 
 
-def _check_targets(admin: Admin, topics: Mapping[str, TopicBasis]) -> None:
+def _checked_targets(admin: Admin, topics: Mapping[str, TopicBasis]) -> dict[TopicPartition, int]:
     targets = {
         (name, index): offset
         for name, topic in topics.items()
         for index, offset in topic.targets.items()
     }
     if not targets:
-        return
+        return {}
     ends = admin.list_offsets(dict.fromkeys(targets, OffsetSpec.LATEST))
     starts = admin.list_offsets(dict.fromkeys(targets, OffsetSpec.EARLIEST))
     for (name, index), offset in targets.items():
         start, end = starts[name, index].offset or 0, ends[name, index].offset or 0
-        if not start <= offset <= end:
+        if offset == OffsetSpec.EARLIEST:
+            targets[name, index] = start
+        elif not start <= offset <= end:
             bound = f"starts at {start}" if offset < start else f"ends at {end}"
             raise StalePlanError(f"offset {offset} is outside {name}:{index}, whose log {bound}")
+    return targets
 
 
 def _digest(

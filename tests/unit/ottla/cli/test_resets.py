@@ -65,6 +65,7 @@ def test_a_time_that_may_be_local_skips_no_records(ottla, set_zone):
 
 
 def test_a_misspelled_group_is_named_with_the_likely_one(ottla):
+    ottla.kafka.committed = {}
     ottla.kafka.errors[ApiKey.DESCRIBE_GROUPS].append(ErrorCode.GROUP_ID_NOT_FOUND)
     done = ottla("group", "reset-offsets", "re ders", "--topic", "t", "--to-earliest", "--execute")
     assert "group 're ders' does not exist. Did you mean 'readers'?" in done.errors

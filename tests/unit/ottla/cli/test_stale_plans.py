@@ -1,0 +1,83 @@
+"""A command changes nothing if the cluster changes after the command has made its plan."""
+
+import pytest
+
+from ottla.cli.resources import group_offsets
+from ottla.record.build import build_batch
+
+RESET = ("group", "reset-offsets", "readers", "--execute")
+
+
+def append(ottla, count):
+    for _ in range(count):
+        ottla.kafka.append("t", 0, build_batch([(None, b"v", (), 1_000)]))
+
+
+@pytest.fixture(autouse=True)
+def log(ottla):
+    """The group has read 8 of the 10 records."""
+    ottla.kafka.create("t", 1)
+    append(ottla, 10)
+    ottla.kafka.committed = {("t", 0): 8}
+    return ottla.kafka.topics["t"][0]
+
+
+@pytest.fixture
+def after_planning(monkeypatch):
+    """Return a function that schedules a change between a reset's plan and its execution."""
+    plan_reset = group_offsets.plan_reset
+
+    def schedule(change):
+        def plan_then_change(*arguments):
+            plan = plan_reset(*arguments)
+            change()
+            return plan
+
+        monkeypatch.setattr(group_offsets, "plan_reset", plan_then_change)
+
+    return schedule
+
+
+def test_earliest_is_the_log_start_at_the_time_of_the_commit(ottla, log, after_planning):
+    after_planning(lambda: setattr(log, "start_offset", 5))
+    assert ottla(*RESET, "--all-topics", "--to-earliest").code == 0
+    assert ottla.kafka.committed == {("t", 0): 5}
+
+
+@pytest.mark.parametrize(
+    "words",
+    ["--topic t --to-offset 2", "--all-topics --shift-by -6", "--set t:0=2", "--from-file -"],
+)
+def test_a_reset_is_refused_if_its_target_has_left_the_log(ottla, log, after_planning, words):
+    after_planning(lambda: setattr(log, "start_offset", 5))
+    done = ottla(*RESET, *words.split(), stdin=b"t,0,2\n")
+    assert "offset 2 is outside t:0, whose log starts at 5" in done.errors
+    assert (done.code, ottla.kafka.committed) == (1, {("t", 0): 8})
+
+
+def test_an_offset_is_not_deleted_if_the_group_has_committed_since(ottla, after_planning):
+    after_planning(lambda: ottla.kafka.committed.update({("t", 0): 9}))
+    assert "offsets have changed" in ottla(*RESET, "--set", "t:0=none").errors
+    assert ottla.kafka.committed == {("t", 0): 9}
+
+
+@pytest.mark.parametrize(("words", "offset"), [("--all-topics", 8), ("--topic t", 10)])
+def test_a_commit_in_another_topic_stops_only_a_reset_of_all_topics(
+    ottla, after_planning, words, offset
+):
+    ottla.kafka.create("other", 1)
+    after_planning(lambda: ottla.kafka.committed.update({("other", 0): 0}))
+    ottla(*RESET, *words.split(), "--to-latest")
+    assert ottla.kafka.committed["t", 0] == offset
+
+
+def test_new_records_do_not_stop_a_reset(ottla, after_planning):
+    after_planning(lambda: append(ottla, 3))
+    assert ottla(*RESET, "--all-topics", "--to-latest").code == 0
+    assert ottla.kafka.committed == {("t", 0): 10}
+
+
+@pytest.mark.parametrize(("offset", "is_marked"), [(4, True), (5, False), (10, False), (11, True)])
+def test_describe_marks_an_offset_outside_its_log(ottla, log, offset, is_marked):
+    log.start_offset, ottla.kafka.committed["t", 0] = 5, offset
+    assert ("Outside the log" in ottla("group", "describe", "readers").errors) == is_marked
