@@ -75,7 +75,7 @@ class KeyRouting:
                 )
             index.add(key, record.partition)
             return (record.partition,)
-        if is_tombstone and not index.partitions_of(key):
+        if is_tombstone and not index.has_value(key):
             self._note_once(f"warning: a tombstone's key is not in topic '{self.topic}'")
         if is_tombstone and self._has_sent_unchecked:
             index.add(key, partition_for_key(key, index.partition_count))

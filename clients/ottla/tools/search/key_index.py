@@ -81,6 +81,10 @@ class KeyIndex:
         rows = self._database.execute(query, (_digest(key),))
         return {number: bool(has_value) for number, has_value in rows}
 
+    def has_value(self, key: bytes) -> bool:
+        """Return whether the key has a value in some partition, which a tombstone would erase."""
+        return any(self.partitions_of(key).values())
+
     def add(self, key: bytes, partition: int) -> None:
         """Remember a partition that receives the key, unless the index already has both."""
         if partition not in self.partitions_of(key):

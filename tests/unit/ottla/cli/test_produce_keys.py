@@ -121,6 +121,11 @@ def test_a_copied_record_does_not_start_a_second_history(ottla: CommandLine) -> 
     assert histories(ottla) == {FIRST: [b"1", b"2"]}
 
 
+def test_a_repeated_tombstone_for_an_absent_key_is_reported_again(ottla: CommandLine) -> None:
+    for _ in range(2):
+        assert "key is not in topic 't'" in ottla(*DELETE).errors
+
+
 def test_a_tombstone_that_erases_nothing_is_reported(ottla: CommandLine) -> None:
     assert "key is not in topic 't'" in ottla(*DELETE).errors
     ottla.kafka.topic_configs["t"] = {"cleanup.policy": "delete"}
