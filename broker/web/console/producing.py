@@ -4,9 +4,12 @@ With `copy=PARTITION:OFFSET` in the query, the form starts from that record, the
 `letter=TOPIC` as well, the original is read from that dead letter topic, which stores records that
 a consumer could not process.
 
-A form cannot carry every byte, and browsers change line breaks. A key, a value or a header line
-that the user has not edited is therefore sent with the bytes of the original. An edited value
-keeps its line ends if they are all of one kind.
+A form cannot carry every byte, and browsers change line breaks. A key, a value or a header that the
+user has not edited is therefore sent with the bytes of the original. An edited value keeps its line
+ends if they are all of one kind.
+
+The original is read again when the form is sent. The form's basis (plan_basis.py) ensures that
+neither its topic nor the destination has been created again in between.
 """
 
 from __future__ import annotations
@@ -19,8 +22,9 @@ from contextlib import closing
 from dataclasses import dataclass, replace
 from typing import Final
 
-from broker.http.site.messages import BODY_BYTES_MAX
+from broker.http.site.messages import BODY_BYTES_MAX, PLACEHOLDER_BOOTSTRAP_ADDRESS
 from broker.http.site.problems import EXPECTED_ERRORS, Problem
+from broker.web.console.header_lines import HeaderLines
 from broker.web.console.listing import RecordListing
 from broker.web.console.page import (
     PageDeclaration,
@@ -35,22 +39,23 @@ from broker.web.records.schemas import encode, encoder_for, find_version_followi
 from broker.web.records.writing import NewRecord, UnfinishedWrite, partition_with_leader
 from ottla.client.configs import is_compacted
 from ottla.client.consuming.fetcher import ConsumerRecord
+from ottla.client.inspection.plan_basis import basis_of, check_basis, parse_basis
+from ottla.client.model import IsolationLevel
 from ottla.core.errors import ConfigError
+from ottla.core.hashing import partition_for_key
 from ottla.core.security.acls import Operation, ResourceType
-from ottla.dead_letters.failure import read_failure
-from ottla.dead_letters.headers import Header
+from ottla.dead_letters.compaction import NewestValues, UncheckedError
+from ottla.dead_letters.failure import Failure, read_failure
+from ottla.dead_letters.reader import Reader
 from ottla.schemas.state import Version
 from ottla.schemas.wire import KEY_HEADER, VALUE_HEADER, unframe
 from ottla.tools.search.json_text import is_json
 from ottla.tools.search.key_index import KeyIndex
 
-HEADERS_MAX: Final = 100
 EDITABLE_VALUE_BYTES_MAX: Final = BODY_BYTES_MAX // 2
 """The largest value that can be edited, as the browser sends it. It has to fit into a form
 together with the key and the headers.
 """
-SHOWN_HEADER_CHARACTERS_MAX: Final = 100
-"""The longest header value of the original record that is shown, in characters."""
 KEY_SEARCH_SECONDS: Final = 10.0
 """The time limit of the search for a key in a compacted topic."""
 
@@ -65,11 +70,16 @@ class _OriginalRecord:
     record: ConsumerRecord
     partition: int | None
     form: dict[str, str]
-    header_lines: list[str]
+    header_lines: HeaderLines
+    value_text: str
+    """The form's value with its original line ends."""
     prefix: bytes
     """The schema registry's prefix before a JSON value, or empty."""
     line_end: str | None
     """The line end that the value's text uses, or None if the text mixes several kinds."""
+    failure: Failure | None
+    """What the headers report if the record is a dead letter."""
+    basis: str
 
 
 def show_form(request: PageRequest) -> TemplateView:
@@ -84,6 +94,8 @@ def show_form(request: PageRequest) -> TemplateView:
     values = {
         "topic": topic,
         "original": original,
+        # A form that is shown again keeps its basis, because its fields still show that original.
+        "basis": request.form.get("basis") or (original.basis if original else ""),
         "form_bytes_max": BODY_BYTES_MAX,
         "form": request.form
         or (original.form if original else _default_form_values(request, topic.name)),
@@ -134,7 +146,7 @@ def produce(request: PageRequest) -> Redirect | TemplateView:
         headers[:] = (pair for pair in headers if pair[0] != header)
         return encode(encoder, form.get(what, "").encode(), f"the {what}")
 
-    headers = [*_parse_headers(form.get("headers", ""), original)]
+    headers = (original.header_lines if original else HeaderLines()).parse(form.get("headers", ""))
     partition = parse_number(form.get("partition", ""), "the partition")
     is_partition_typed = partition is not None
     key_text, kind = form.get("key", ""), form.get("kind", "text")
@@ -161,7 +173,10 @@ def produce(request: PageRequest) -> Redirect | TemplateView:
         value = encoded("value", "subject", version, VALUE_HEADER)
     else:
         line_end = (original and original.line_end) or "\n"
-        value = _parse_form_bytes(form.get("value", "").replace("\n", line_end), kind, "value")
+        text = form.get("value", "").replace("\n", line_end)
+        if original and is_unchanged("value"):
+            text = original.value_text
+        value = _parse_form_bytes(text, kind, "value")
         if original and value is not None and kind == "json":
             value = original.prefix + value
     request.user.require(Operation.WRITE, ResourceType.TOPIC, name)
@@ -172,6 +187,8 @@ def produce(request: PageRequest) -> Redirect | TemplateView:
         partition = partition_with_leader(request.user.topic(name), number)
     record = NewRecord(value, key, tuple(headers), partition)
     records, done = _route_by_key(request, name, record, is_partition_typed=is_partition_typed)
+    if original and "superseded" not in form:
+        _check_not_superseded(request, name, original, records)
     try:
         places = request.shared.writer.write(request.user, name, records, idempotency_key)
     except UnfinishedWrite as error:
@@ -202,6 +219,46 @@ def _show_unfinished(
         detail = f"{error.detail}. Press Produce again when the partition is available"
     view = show_form(replace(request, form=form))
     return replace(view, values={**view.values, "problem": Problem(error.status, detail)})
+
+
+def _check_not_superseded(
+    request: PageRequest, topic: str, original: _OriginalRecord, records: list[NewRecord]
+) -> None:
+    """Raise Problem 409 if an edited letter could replace a newer value, as a retry checks it."""
+    user, failure, key = request.user, original.failure, original.record.key
+    if failure is None or key is None or records[0].key != key:
+        return
+    if (compacted := is_compacted(user.cluster, topic)) is False:
+        return
+    hashed_partition = partition_for_key(key, len(user.topic(topic).partitions))
+    address, uncommitted = PLACEHOLDER_BOOTSTRAP_ADDRESS, IsolationLevel.READ_UNCOMMITTED
+    with (
+        Reader(address, user.options) as reader,
+        Reader(address, user.options, uncommitted) as uncommitted_reader,
+    ):
+        newest = NewestValues(reader, uncommitted_reader)
+        for record in records:
+            index = hashed_partition if record.partition is None else record.partition
+            user.check_partition(topic, index)
+            place = topic, index
+            offset = failure.offset if place == (failure.topic, failure.partition) else None
+            newest.watch(place, key, offset)
+            # The key already has the edited value if this form was sent before.
+            values = original.record.value, record.value
+            try:
+                if not all(newest.is_superseded(place, key, value, offset) for value in values):
+                    continue
+                reason = "the letter's key has a newer value, or is deleted"
+                if compacted is None:
+                    reason += ", and you may not see whether the topic is compacted"
+            except UncheckedError as error:
+                reason = (
+                    f"the letter's key may have a newer value, which cannot be checked: {error}"
+                )
+            raise Problem(
+                409,
+                f"{reason}; nothing was sent; to send the record, tick 'Overwrite newer values'",
+            )
 
 
 def _route_by_key(
@@ -239,23 +296,33 @@ def _route_by_key(
     try:
         with closing(KeyIndex()) as index:
             index.read(UserTopicReader(user, topic), record.key, check_time)
+            erases_nothing = is_tombstone and not index.has_value(record.key)
             partitions = index.route(record.key, is_tombstone=is_tombstone)
     except ConfigError as error:
         raise Problem(422, f"{error}; nothing was sent; {advice}") from None
     records = [replace(record, partition=partition) for partition in partitions]
+    if erases_nothing:
+        return records, "produced-without-key"
     return records, "produced-several" if len(records) > 1 else "produced"
 
 
 def _load_record_to_edit(request: PageRequest) -> _OriginalRecord | None:
-    """Read the record that the query's `copy` names. Returns None if the query has no `copy`."""
+    """Read the record that the query's `copy` names. Returns None if the query has no `copy`.
+
+    Raises StalePlanError if the form that was sent shows a record of an earlier topic.
+    """
     if not (partition_and_offset := request.query.get("copy")):
         return None
-    listing = RecordListing(request, request.query.get("letter") or request.path["topic"])
+    source = request.query.get("letter") or request.path["topic"]
+    basis = basis_of(map(request.user.topic, (source, request.path["topic"])))
+    if request.form:
+        check_basis(request.user.admin, parse_basis(request.form.get("basis", "")))
+    listing = RecordListing(request, source)
     index, _, offset = partition_and_offset.partition(":")
     record = listing.record(index, offset)
     partition: int | None = record.partition
-    if request.query.get("letter"):
-        failure = read_failure(record.headers)
+    failure = read_failure(record.headers) if request.query.get("letter") else None
+    if failure is not None:
         if not failure.has_whole_record:
             raise Problem(422, "the letter lacks a part of its record; edit the original record")
         record, partition = replace(record, headers=failure.headers), failure.partition
@@ -285,16 +352,24 @@ def _load_record_to_edit(request: PageRequest) -> _OriginalRecord | None:
     elif prefix:
         value, kind = data.hex(" "), "hex"
     key, key_kind = _to_form_text(record.key or b"", _INVALID_IN_TEXT_INPUT)
-    lines = []
+    lines = HeaderLines()
     for name, header in record.headers:
-        text, is_cut = listing.decoder.header(name, header).line(SHOWN_HEADER_CHARACTERS_MAX)
-        line = f"{name}: {text}{'…' * is_cut}"
-        lines.append(_INVALID_IN_TEXT_INPUT.sub(lambda found: ascii(found[0])[1:-1], line).strip())
+        lines.add(name, header, listing.decoder.header(name, header))
     form = {"key": key, "key_kind": key_kind, "value": _normalize_newlines(value), "kind": kind}
-    form |= {"headers": "\n".join(lines), **schema}
+    form |= {"headers": lines.text, **schema}
     line_ends = set(re.findall("\r\n?|\n", value)) or {"\n"}
     line_end = line_ends.pop() if len(line_ends) == 1 else None
-    return _OriginalRecord(record, partition, form, lines, prefix, line_end)
+    return _OriginalRecord(
+        record=record,
+        partition=partition,
+        form=form,
+        header_lines=lines,
+        value_text=value,
+        prefix=prefix,
+        line_end=line_end,
+        failure=failure,
+        basis=basis.text(),
+    )
 
 
 def _json_encodes_to_same_value(
@@ -326,36 +401,6 @@ def _to_form_text(data: bytes, refused: re.Pattern[str]) -> tuple[str, str]:
     except UnicodeDecodeError:
         return data.hex(" "), "hex"
     return (data.hex(" "), "hex") if refused.search(text) else (text, "text")
-
-
-def _parse_headers(text: str, original: _OriginalRecord | None) -> tuple[Header, ...]:
-    """Parse lines of `name: value` or `name=value`.
-
-    An unedited line gets the bytes of the original header.
-    """
-    original_headers_by_line: dict[str, list[Header]] = {}
-    if original:
-        for line, header in zip(original.header_lines, original.record.headers, strict=True):
-            original_headers_by_line.setdefault(line, []).append(header)
-    original_names = {name for name, _ in original.record.headers} if original else set()
-    headers: list[Header] = []
-    new_count = 0
-    for line in filter(None, map(str.strip, text.split("\n"))):
-        if original_headers_by_line.get(line):
-            headers.append(original_headers_by_line[line].pop(0))
-            continue
-        # An original header's name may contain a separator.
-        name = max(
-            (name for name in original_names if line.startswith(f"{name}: ")),
-            key=len,
-            default=re.split("[:=]", line, maxsplit=1)[0],
-        )
-        value = line[len(name) + 1 :]
-        new_count += 1
-        if not name or name == line or new_count > HEADERS_MAX:
-            raise Problem(422, f"write up to {HEADERS_MAX} headers as name: value, one on a line")
-        headers.append((name.strip(), value.strip().encode()))
-    return tuple(headers)
 
 
 def _parse_form_bytes(text: str, kind: str, what: str) -> bytes | None:

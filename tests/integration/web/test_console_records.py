@@ -263,6 +263,22 @@ def test_an_edited_value_keeps_its_line_ends_or_the_form_warns(cluster, http, va
     assert exported(http, url, partition=1)[-1][0] == sent
 
 
+def test_an_unedited_value_keeps_mixed_line_ends_if_it_is_sent_as_another_kind(cluster, http):
+    url = filled(cluster, (b"[1,\r\n2]\n", None, ()))
+    page = http.get(f"{url}/produce?copy=1:0")
+    assert http.post(page.url, data=form_of(page) | {"kind": "text"}).is_redirect
+    assert exported(http, url, partition=1)[-1][0] == b"[1,\r\n2]\n"
+
+
+@pytest.mark.parametrize(("extra_bytes", "kind"), [(0, "text"), (1, "same")])
+def test_a_value_of_up_to_one_mebibyte_can_be_edited(cluster, http, extra_bytes, kind):
+    topic = f"large-{kind}"
+    with Admin(cluster.bootstrap) as admin:
+        admin.create_topic(topic, 1, configs={"max.message.bytes": str(2**21)})
+    web.ok(http.post(f"/v1/topics/{topic}/records", content=b"x" * (2**20 + extra_bytes)))
+    assert form_of(http.get(f"/console/topics/{topic}/produce?copy=0:0"))["kind"] == kind
+
+
 def test_the_overview_counts_neither_markers_nor_aborted_or_deleted_letters(cluster, http):
     with Admin(cluster.bootstrap) as admin:
         admin.create_topic("counted.dlt", 2)
@@ -383,5 +399,7 @@ def test_the_form_writes_to_the_partitions_that_have_the_key(cluster, http):
     stored = places(http.get("/console/topics/table/records?key=bob"))
     assert sorted(stored) == [(0, 0), (0, 1), (5, 0), (5, 1)]
     assert "/records/2/0" in str(send("table", key="bob", value="new", partition="2").url)
+    for _ in range(2):
+        assert "its key is not in the topic" in text_of(send("table", key="alcie", kind="null"))
     plain = cluster.fresh_topic(partitions=2)
     assert "it erases nothing" in text_of(send(plain, key="bob", kind="null"))

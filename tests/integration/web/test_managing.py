@@ -6,6 +6,7 @@ import re
 import pytest
 
 from ottla.client import Admin, TransactionalProducer
+from ottla.client.inspection.plan_basis import basis_of
 from ottla.core.text.units import setting_text, setting_value
 from ottla.testing import Cluster
 from tests.support.http import web
@@ -261,6 +262,7 @@ def test_a_setting_that_removes_records_needs_a_confirmation(http, admin):
 
 def test_a_typed_value_is_never_dropped(http, admin):
     def produce(query="", **form):
+        form["basis"] = basis_of(admin.describe_topics(["typed"])).text()
         return send(http, f"topics/typed/produce{query}", action="produce", key="k", **form)
 
     admin.create_topic("typed", 1)

@@ -181,6 +181,7 @@ def test_json_is_sent_with_a_schema_and_found_again(cluster, ottla, http, schema
     shown = text_of(http.get(f"/console/topics/{topic}/records/0/0"))
     assert f"{topic}-value" in shown  # although an earlier subject has the same id
     fields = {"action": "produce", "token": token_of(page), "kind": "schema", "value": '{"id":4}'}
+    fields["basis"] = html.unescape(re.search(r'name="basis" value="([^"]*)"', page.text)[1])
     assert http.post(form, data=fields).status_code == 303
 
     found = web.read_all(http, topic, decode=True)
