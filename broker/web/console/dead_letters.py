@@ -3,7 +3,7 @@
 A *dead letter*, or *letter*, is a copy of a record that a consumer could not process, stored in a
 dead letter topic with the error in its headers. A *retry* sends letters back to their source topic.
 The progress of retries is stored under a consumer group, and a letter is *waiting* until it has
-been retried.
+been retried or skipped.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Mapping
 from dataclasses import replace
-from typing import Any, Final
+from typing import Any, Final, Literal
 
 from broker.http.site.problems import EXPECTED_ERRORS, Problem, problem_from_exception
 from broker.web.console.listing import FILTER_PARAMETERS, RecordListing
@@ -105,8 +105,7 @@ def show_dead_letters(request: PageRequest) -> TemplateView:
         error_lines = [listing.rows.line_of(text) for text in texts]
         if not any(text.is_marked for text in error_lines):
             row = replace(row, matching_headers=listing.rows.matching_headers(record))
-        is_waiting = unretried.is_waiting(record)
-        letters.append((row, failure, error_lines, is_waiting, expiries.of(record)))
+        letters.append((row, failure, error_lines, unretried.state(record), expiries.of(record)))
     group, conditions = retry_group(name), _filter_parameters(request)
     values = {
         "name": name,
@@ -150,6 +149,7 @@ def show_retry_plan(request: PageRequest) -> TemplateView:
         "conditions": conditions,
         "listing": listing,
         "letters_max": LETTERS_PER_RETRY_MAX,
+        "allowed_topics": selection.allowed_topics,
         "plan": None,
     }
     try:
@@ -186,9 +186,8 @@ def execute_retry(request: PageRequest) -> PageResult:
             "plan_url": request.link(),
         }
         return TemplateView("retried.html", values)
-    skipped = report.skipped_superseded + (report.unsendable if selection.skip_unsendable else 0)
     return Redirect(
-        link(f"/dead-letters/{name}/retry", sent=report.sent.total(), skipped=skipped or None)
+        link(f"/dead-letters/{name}/retry", sent=report.sent.total(), skipped=report.skipped or None)
     )
 
 
@@ -273,7 +272,14 @@ class _UnretriedLetters:
 
     def is_waiting(self, letter: ConsumerRecord) -> bool:
         """Whether the letter still waits for a retry."""
-        return not self._progress.get(letter.partition, Progress()).is_done(letter.offset)
+        return self.state(letter) == "waiting"
+
+    def state(self, letter: ConsumerRecord) -> Literal["waiting", "skipped", "done"]:
+        """Return "done" for a finished letter, unless it is known to be skipped."""
+        progress = self._progress.get(letter.partition, Progress())
+        if not progress.is_done(letter.offset):
+            return "waiting"
+        return "skipped" if progress.is_skipped(letter.offset) else "done"
 
 
 PAGES: Final = (

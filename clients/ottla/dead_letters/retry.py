@@ -27,6 +27,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field, replace
 from functools import cached_property
+from typing import Literal
 
 from ottla.client.admin import Admin
 from ottla.client.administration.features import finalized_level
@@ -68,6 +69,10 @@ _TOO_MANY_GAPS_MESSAGE = (
 
 class UnsendableError(OttlaError):
     """The record of a letter cannot be sent. The message is the reason."""
+
+    def __init__(self, reason: str, topic_to_allow: str | None = None) -> None:
+        super().__init__(reason)
+        self.topic_to_allow = topic_to_allow
 
 
 @dataclass(frozen=True, slots=True)
@@ -153,7 +158,7 @@ class Originals:
             raise UnsendableError(f"the letter names the internal topic '{topic}'")
         if topic != source_topic(letter.topic) and topic not in self._allowed_topics:
             raise UnsendableError(
-                f"the letter names topic '{topic}'; if you expect that, add --allow-topic {topic}"
+                f"the letter names topic '{topic}', which is not allowed yet", topic_to_allow=topic
             )
         try:
             partitions = self._reader.partitions(topic)
@@ -263,13 +268,19 @@ class Problem:
     partition: int
     offset: int
     reason: str
+    outcome: Literal["skipped", "held_back", "stops_partition"]
+    """A skipped letter is finished. Otherwise the letter keeps waiting, and with
+    `stops_partition` the later letters of its partition do too.
+    """
+    topic_to_allow: str | None = None
+    """The letter's destination, if the reason is that it is not among the allowed topics."""
 
 
 @dataclass(slots=True)
 class Report:
     """What a retry has committed, or what a dry run would commit.
 
-    `problems` has only the first `PROBLEMS_MAX` problems.
+    `problems` has the first `PROBLEMS_MAX` problems, and each problem that stops a partition.
     """
 
     sent: Counter[TopicPartition] = field(default_factory=Counter)
@@ -283,11 +294,22 @@ class Report:
     held_back: int = 0
     """The number of letters that keep waiting because their keys may have newer values."""
     skipped_superseded: int = 0
+    skipped_unsendable: int = 0
     unconfirmed: int = 0
     """The number of records in a last transaction whose outcome is unknown. `sent` omits them.
 
     Either all of them are sent and their letters are finished, or all their letters still wait.
     """
+
+    @property
+    def skipped(self) -> int:
+        """The number of letters that are finished without sending their records."""
+        return self.skipped_superseded + self.skipped_unsendable
+
+    @property
+    def is_stopped(self) -> bool:
+        """Whether a letter that cannot be sent has stopped its partition."""
+        return self.unsendable > self.skipped_unsendable
 
 
 @dataclass(frozen=True, slots=True)
@@ -298,10 +320,13 @@ class RetryStep:
     record: Original | None = None
     problem: Problem | None = None
     duplicates: int = 0
-    is_held_back: bool = False
     is_skipped_superseded: bool = False
     finished_letter: tuple[int, int] | None = None
     """The partition and offset of the selected letter that this step sends or skips."""
+
+    @property
+    def is_held_back(self) -> bool:
+        return self.problem is not None and self.problem.outcome == "held_back"
 
 
 @dataclass(slots=True)
@@ -456,20 +481,26 @@ class _Planner:
                 if _identity(letter) not in self._siblings:
                     self._survey(remaining | {key: starting_at(offsets, letter.offset)})
                 progress_after = progress.with_done(range(done_from, letter.offset + 1))
-                if done_from and len(progress_after.metadata) > METADATA_CHARACTERS_MAX:
-                    problem = Problem(key[1], letter.offset, _TOO_MANY_GAPS_MESSAGE)
+                if done_from and progress_after.required_characters > METADATA_CHARACTERS_MAX:
+                    problem = Problem(key[1], letter.offset, _TOO_MANY_GAPS_MESSAGE, "stops_partition")
                     yield RetryStep({key: progress}, problem=problem)
                     break
                 try:
                     step = self._step(letter, progress_after)
                 except UnsendableError as error:
-                    problem = Problem(letter.partition, letter.offset, str(error))
+                    problem = Problem(
+                        letter.partition,
+                        letter.offset,
+                        str(error),
+                        "skipped" if selection.skip_unsendable else "stops_partition",
+                        error.topic_to_allow,
+                    )
                     if not selection.skip_unsendable:
                         if not done_from:
                             self._progress[key] = progress.with_done(range(letter.offset))
                         yield RetryStep({key: self._progress[key]}, problem=problem)
                         break
-                    step = RetryStep({key: progress_after}, problem=problem)
+                    step = RetryStep({key: progress_after.with_skipped(letter.offset)}, problem=problem)
                 self._progress |= step.progress
                 if step.is_held_back:
                     done_from = letter.offset + 1
@@ -516,13 +547,13 @@ class _Planner:
         if groups[0] in siblings.sent_for:
             return RetryStep(progress, duplicates=1)
         record = self._originals.restore(letter)
-        if (step := self._step_if_superseded(letter, record, progress)) is not None:
+        if (step := self._step_if_superseded(letter, record, progress_after)) is not None:
             return step
         for index, offset, group in siblings.letters:
             other = (letter.topic, index)
             before = progress.get(other) or self._progress.get(other, Progress())
             after = before.with_done(range(offset, offset + 1))
-            fits = len(after.metadata) <= _SIBLING_METADATA_CHARACTERS_MAX
+            fits = after.required_characters <= _SIBLING_METADATA_CHARACTERS_MAX
             if fits and not before.is_done(offset):
                 progress[other] = after
                 groups.append(group)
@@ -532,7 +563,7 @@ class _Planner:
         )
 
     def _step_if_superseded(
-        self, letter: ConsumerRecord, record: Original, progress: Mapping[TopicPartition, Progress]
+        self, letter: ConsumerRecord, record: Original, progress_after: Progress
     ) -> RetryStep | None:
         """Return the step for a record whose key may have a newer value, or else None."""
         if record.key is None or not self._needs_check(record):
@@ -545,7 +576,9 @@ class _Planner:
             ):
                 return None
             if self._selection.skip_superseded and self._cleanup_policy(topic) is not None:
-                return RetryStep(progress, is_skipped_superseded=True)
+                progress = progress_after.with_skipped(letter.offset)
+                key = (letter.topic, letter.partition)
+                return RetryStep({key: progress}, is_skipped_superseded=True)
         except UncheckedError as error:
             reason = f"its key may have a newer value, which cannot be checked: {error}"
         if self._cleanup_policy(topic) is None:
@@ -553,8 +586,7 @@ class _Planner:
                 "it may replace a newer value of its key; to find out whether its topic is "
                 f"compacted, you need describe-configs on topic:{topic}"
             )
-        problem = Problem(letter.partition, letter.offset, reason)
-        return RetryStep({}, problem=problem, is_held_back=True)
+        return RetryStep({}, problem=Problem(letter.partition, letter.offset, reason, "held_back"))
 
     def _addressed(
         self, letter: ConsumerRecord, record: Original, groups: list[str | None]
@@ -682,5 +714,6 @@ def _add_to_report(report: Report, steps: list[RetryStep]) -> None:
             report.without_headers += step.record.has_lost_headers
         if step.problem:
             report.unsendable += not step.is_held_back
-            if len(report.problems) < PROBLEMS_MAX:
+            report.skipped_unsendable += step.problem.outcome == "skipped"
+            if len(report.problems) < PROBLEMS_MAX or step.problem.outcome == "stops_partition":
                 report.problems.append(step.problem)

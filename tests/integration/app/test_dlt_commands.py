@@ -221,6 +221,28 @@ def test_unsendable_letters_are_skipped_with_their_reasons(topics):
     assert "does not exist" in topics.ottla("dlt retry absent", 1).errors
 
 
+def test_a_skipped_letter_is_finished_and_does_not_look_like_a_retried_one(topics):
+    topics.letter(b"damaged", [])
+    topics.letter(b"good")
+    assert "the later ones of partition 0 keep waiting" in topics.retry("--dry-run", 1).text
+    assert "A skipped letter is finished" in topics.retry("--skip-unsendable --dry-run").text
+    topics.retry("--skip-unsendable")
+    topics.letter(b"later")
+    topics.retry()
+    states = [(letter["done"], letter["known_skipped"]) for letter in topics.shown("--all")]
+    assert states == [(True, True), (True, False), (True, False)]
+    lines = topics.ottla(f"dlt show {topics.dead} --all").lines
+    headings = [line for line in lines if line.startswith("Partition")]
+    assert [heading.split()[-1] for heading in headings] == ["skipped", "done", "done"]
+
+
+def test_a_stopped_partition_is_reported_however_many_problems_precede_it(topics, monkeypatch):
+    monkeypatch.setattr(retry, "PROBLEMS_MAX", 1)
+    for partition in (0, 1):
+        topics.letter(b"damaged", [], partition=partition)
+    assert topics.retry(code=1).text.count("keep waiting") == 2
+
+
 def test_a_record_that_the_broker_rejects_keeps_waiting(topics):
     topics.ottla(f"config set cleanup.policy=compact --topic {topics.name}")
     topics.letter(b"no key")

@@ -196,7 +196,7 @@ def test_the_console_holds_a_superseded_letter_back_until_it_is_told(cluster, ta
     table.fail(0)
     url = f"/console/dead-letters/{table.dead}/retry"
     with web.client(cluster) as http:
-        assert "1 letters keep waiting" in web.text_of(http.get(url))
+        assert "could replace newer values: 1" in web.text_of(http.get(url))
         form = confirmation_of(http.get(f"{url}?superseded=on"))
         http.post(url, data=form)
         assert (table.values(), table.waiting()) == ([b"10", b"12"], 1)

@@ -184,7 +184,7 @@ def test_letters_that_a_user_may_not_read_are_unknown():
             wait_until(lambda: web.log_in(http, "alice", "a long password").is_redirect)
             wait_until(lambda: "open.dlt 0" in text_of(http.get("/console/dead-letters")))
             assert "hidden.dlt unknown" in text_of(http.get("/console/dead-letters"))
-            assert "includes retried letters" in http.get("/console/dead-letters/open.dlt").text
+            assert "includes finished letters" in http.get("/console/dead-letters/open.dlt").text
             overview = text_of(http.get("/console/"))
             assert "that you may not read: 1" in overview
             assert "All is well" not in overview

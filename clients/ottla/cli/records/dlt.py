@@ -266,7 +266,7 @@ def retry(
             dlt_view.print_report(report, selection, executed=execute, as_json=json_output)
         raise
     dlt_view.print_report(report, selection, executed=execute, as_json=json_output)
-    if report.unsendable and not skip_unsendable:
+    if report.is_stopped:
         raise OttlaError(
             "a letter that cannot be sent stops its partition; remove the cause, or add "
             "--skip-unsendable"
@@ -336,5 +336,5 @@ def _retry_progress(reader: Reader, topic: str) -> dict[TopicPartition, Progress
     except ProtocolError as error:
         if error.code is not ErrorCode.GROUP_AUTHORIZATION_FAILED:
             raise
-        note(f"Retried letters are included: you need describe on group:{retry_group(topic)}.")
+        note(f"Finished letters are included: you need describe on group:{retry_group(topic)}.")
         return None

@@ -139,6 +139,7 @@ def print_report(report: Report, selection: Selection, *, executed: bool, as_jso
                 "unsendable": report.unsendable,
                 "held_back": report.held_back,
                 "skipped_superseded": report.skipped_superseded,
+                "skipped_unsendable": report.skipped_unsendable,
                 "problems": [asdict(problem) for problem in report.problems],
             }
         )
@@ -149,6 +150,10 @@ def print_report(report: Report, selection: Selection, *, executed: bool, as_jso
     for problem in report.problems:
         place = f"{selection.topic}-{problem.partition} offset {problem.offset}"
         say(f"Cannot send {place}: {printable(problem.reason)}")
+        if problem.topic_to_allow:
+            say(f"  If you expect that topic, add --allow-topic {problem.topic_to_allow}")
+        if problem.outcome == "stops_partition":
+            say(f"  This letter and the later ones of partition {problem.partition} keep waiting.")
     send, skip = ("Sent", "Skipped") if executed else ("Would send", "Would skip")
     say(f"{send} {_count_with_noun(report.sent.total(), 'record')}.")
     if report.unconfirmed:
@@ -159,16 +164,16 @@ def print_report(report: Report, selection: Selection, *, executed: bool, as_jso
     if report.without_headers:
         say(f"{send} {report.without_headers} of them without headers: the original is deleted.")
     if report.duplicates:
-        say(
-            f"{skip} {_count_with_noun(report.duplicates, 'further letter')} about the same "
-            "records."
-        )
+        further = _count_with_noun(report.duplicates, "further letter")
+        say(f"{'Finished' if executed else 'Would finish'} {further} about the same records.")
     if report.skipped_superseded:
         say(f"{skip} {_count_with_noun(report.skipped_superseded, 'superseded letter')}.")
+    if report.skipped_unsendable:
+        say(f"{skip} {_count_with_noun(report.skipped_unsendable, 'unsendable letter')}.")
+    if report.skipped:
+        say("A skipped letter is finished: no later retry sends its record.")
     if report.held_back:
         say(f"Held back {_count_with_noun(report.held_back, 'letter')}.")
-    if report.unsendable and selection.skip_unsendable:
-        say(f"{skip} {_count_with_noun(report.unsendable, 'unsendable letter')}.")
 
 
 def printable(text: str | bytes | None, characters_max: int | None = None) -> str:
@@ -197,14 +202,16 @@ def _dead_letter_lines(
         "?" if value is None else printable(str(value), characters_max)
         for value in (failure.topic, failure.partition, failure.offset, failure.group)
     )
-    done = ", done" if _is_already_retried(letter, retried) else ""
+    progress, state = _progress_of(letter, retried), ""
+    if progress.is_done(letter.offset):
+        state = ", skipped" if progress.is_skipped(letter.offset) else ", done"
     content = [
         f"  key     {printable(letter.key, characters_max)}",
         f"  value   {printable(letter.value, characters_max)}",
     ]
     return [
         f"Partition {letter.partition}, offset {letter.offset}, "
-        f"{_timestamp_text(letter.timestamp)}{done}",
+        f"{_timestamp_text(letter.timestamp)}{state}",
         f"  from    {topic}, partition {partition}, offset {offset}, group {group}",
         f"  error   {printable(_error_text(failure), characters_max)}",
         *(content if expiry is None else [f"  record  {expiry.text}"]),
@@ -214,9 +221,10 @@ def _dead_letter_lines(
 def _dead_letter_json(
     letter: ConsumerRecord, retried: Retried, expiry: Expiry | None
 ) -> dict[str, Any]:
-    failure = read_failure(letter.headers)
+    failure, progress = read_failure(letter.headers), _progress_of(letter, retried)
     return record_json(letter) | {
-        "done": _is_already_retried(letter, retried),
+        "done": None if retried is None else progress.is_done(letter.offset),
+        "known_skipped": progress.is_skipped(letter.offset),
         "original": {
             "topic": failure.topic,
             "partition": failure.partition,
@@ -231,10 +239,8 @@ def _dead_letter_json(
     }
 
 
-def _is_already_retried(letter: ConsumerRecord, retried: Retried) -> bool | None:
-    if retried is None:
-        return None
-    return retried.get((letter.topic, letter.partition), Progress()).is_done(letter.offset)
+def _progress_of(letter: ConsumerRecord, retried: Retried) -> Progress:
+    return (retried or {}).get((letter.topic, letter.partition), Progress())
 
 
 def _error_text(failure: Failure) -> str | None:
