@@ -134,7 +134,7 @@ def test_a_retry_sends_the_original_record_once(bootstrap, pattern):
     assert [one["done"] for one in topics.shown("--all")] == [True, True]
 
 
-def test_aborted_and_open_letters_are_neither_shown_nor_sent(topics):
+def test_a_retry_waits_for_an_open_letter_and_omits_an_aborted_one(topics, monkeypatch):
     with TransactionalProducer(topics.bootstrap, transactional_id=topics.name) as producer:
         producer.init_transactions()
         for value, end in (b"no", producer.abort), (b"yes", producer.commit), (b"late", None):
@@ -143,14 +143,13 @@ def test_aborted_and_open_letters_are_neither_shown_nor_sent(topics):
             producer.flush()
             if end:
                 end()
-        assert [one["value"] for one in topics.shown()] == ["yes"]
+        topics.settle()
         assert "no committed letter" in topics.ottla(f"dlt show {topics.dead} -p 0 -o 0", 1).errors
+        # The transaction ends only once the command reports that it waits.
+        monkeypatch.setattr("ottla.cli.records.dlt.note", lambda _: producer.commit())
         topics.retry()
-        assert topics.values() == [b"yes"]
-        producer.commit()
-    topics.settle()
-    topics.retry()
     assert topics.values() == [b"yes", b"late"]
+    assert [one["value"] for one in topics.shown("--all")] == ["yes", "late"]
 
 
 def test_a_record_that_fails_again_at_once_waits_for_the_next_call(topics, monkeypatch):
