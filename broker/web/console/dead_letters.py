@@ -11,6 +11,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Mapping
 from dataclasses import replace
+from functools import partial
 from typing import Any, Final, Literal
 
 from broker.http.site.problems import EXPECTED_ERRORS, Problem, problem_from_exception
@@ -24,8 +25,10 @@ from broker.web.console.page import (
     link,
     parse_number,
 )
-from broker.web.console.retry_plan import PlanChangedError, execute_plan, plan_retry
+from broker.web.console.retry_plan import execute_plan, plan_retry
+from broker.web.stale_plans import refuse_stale_form
 from ottla.client.consuming.fetcher import ConsumerRecord
+from ottla.client.inspection.plan_basis import StalePlanError, basis_of
 from ottla.core.security.acls import Operation, ResourceType
 from ottla.dead_letters.expiry import Expiries
 from ottla.dead_letters.failure import read_failure
@@ -38,7 +41,10 @@ TOPICS_PER_PAGE: Final = 20
 COUNTED_LETTERS_MAX: Final = 100
 LETTERS_PER_RETRY_MAX: Final = 1_000
 """The most letters in one retry."""
+TRACE_CHARACTERS_MAX: Final = 2_000
 _PARTITION_OFFSET_PATTERN: Final = re.compile(r"([0-9]{1,9}):([0-9]{1,18})")
+_NOTHING_SENT: Final = "Nothing was sent this time"
+_NEW_PLAN_ADVICE: Final = "the new plan is below"
 
 
 def show_topics(request: PageRequest) -> TemplateView:
@@ -113,6 +119,7 @@ def show_dead_letters(request: PageRequest) -> TemplateView:
         "listing": listing,
         "found": search_result,
         "letters": letters,
+        "trace_excerpt": _trace_excerpt,
         "onward_url": request.link(**next_query) if search_result.cursor else None,
         "retry_url": link(f"/dead-letters/{name}/retry", **conditions),
         "is_filtered": bool(conditions),
@@ -122,6 +129,17 @@ def show_dead_letters(request: PageRequest) -> TemplateView:
         and request.user.may(Operation.READ, ResourceType.GROUP, group),
     }
     return TemplateView("letters.html", values)
+
+
+def _trace_excerpt(trace: str) -> str:
+    """Return the part of a stack trace that has the root cause.
+
+    Python prints that cause last. Java prints it above its frames, of which there can be hundreds.
+    """
+    if "\n\tat " not in trace or len(trace) <= TRACE_CHARACTERS_MAX:
+        return trace[-TRACE_CHARACTERS_MAX:]
+    start = trace.rfind("\nCaused by: ") + 1
+    return trace[start : start + TRACE_CHARACTERS_MAX]
 
 
 def show_retry_plan(request: PageRequest) -> TemplateView:
@@ -149,12 +167,15 @@ def show_retry_plan(request: PageRequest) -> TemplateView:
         "conditions": conditions,
         "listing": listing,
         "letters_max": LETTERS_PER_RETRY_MAX,
+        "link_to_plan": partial(_link_to_plan, request),
         "allowed_topics": selection.allowed_topics,
         "plan": None,
     }
     try:
         listing.ranges(None)  # lets the page say if an open transaction hides letters
-        values["plan"] = plan_retry(request.user.options, selection, listing.decoder)
+        plan = plan_retry(request.user.options, selection, listing.decoder)
+        topics = sorted({name, *(topic for topic, _ in plan.report.sent)})
+        values |= {"plan": plan, "basis": basis_of(request.user.admin.describe_topics(topics))}
     except EXPECTED_ERRORS as error:  # the page keeps its fields, which may remove the cause
         values["problem"] = problem_from_exception(error)
     return TemplateView("retry.html", values)
@@ -165,30 +186,36 @@ def execute_retry(request: PageRequest) -> PageResult:
     name = request.user.topic(request.path["topic"]).name
     offsets = _selected_offsets({"letters": request.form.get("letters", "")})
     selection, report = _selection(request, name, offsets), Report()
+    basis = request.form.get("basis", "")
+    refuse_stale_form(request.user, basis, _NOTHING_SENT, _NEW_PLAN_ADVICE)
     try:
         execute_plan(request.user.options, selection, request.form.get("plan", ""), report)
-    except PlanChangedError:
+    except StalePlanError as error:
         sent = report.sent.total()
-        outcome = (
-            f"Records sent before the change: {sent:,}" if sent else "Nothing was sent this time"
-        )
-        raise Problem(
-            409,
-            "letters of this plan are already retried, or something else has changed since the "
-            f"plan was shown. {outcome}. The new plan is below.",
-        ) from None
+        outcome = f"The retry has stopped after {sent:,} records" if sent else _NOTHING_SENT
+        raise Problem(409, f"{outcome}, because {error.reason}; {_NEW_PLAN_ADVICE}") from None
     except EXPECTED_ERRORS as error:
         values = {
             "name": name,
             "problem": problem_from_exception(error),
             "sent": report.sent.total(),
             "unconfirmed": report.unconfirmed,
-            "plan_url": request.link(),
+            "plan_url": _link_to_plan(request),
         }
         return TemplateView("retried.html", values)
     return Redirect(
-        link(f"/dead-letters/{name}/retry", sent=report.sent.total(), skipped=report.skipped or None)
+        link(
+            f"/dead-letters/{name}/retry", sent=report.sent.total(), skipped=report.skipped or None
+        )
     )
+
+
+def _link_to_plan(request: PageRequest, **changes: object) -> str:
+    """Return the URL of a plan for the same letters, with other options."""
+    if request.query.get("letters") == "":
+        # A link omits empty fields, and a plan without this field ignores the ticked letters.
+        changes["letters"] = ",".join(filter(_PARTITION_OFFSET_PATTERN.fullmatch, request.query))
+    return request.link(**changes)
 
 
 def _selection(request: PageRequest, topic: str, offsets: dict[int, set[int]] | None) -> Selection:

@@ -3,6 +3,9 @@
 A plan is not stored. Its form has the places of its letters, and a digest of what happens to each.
 A confirmation plans those letters again, and sends them only if the digest is the same. A finished
 letter is in no plan, so a confirmation that is repeated sends nothing, in whichever web process.
+
+The form also has a basis (broker/web/stale_plans.py) with the ids of the plan's topics. The digest
+covers what a basis cannot: letters that are finished out of order, and newer values of their keys.
 """
 
 from __future__ import annotations
@@ -15,18 +18,15 @@ from typing import Final
 
 from broker.http.site.messages import PLACEHOLDER_BOOTSTRAP_ADDRESS
 from ottla.client.consuming.fetcher import ConsumerRecord
+from ottla.client.inspection.plan_basis import StalePlanError
 from ottla.client.options import ClientOptions
-from ottla.core.errors import OttlaError
 from ottla.dead_letters.retry import Original, Report, RetryStep, Selection, retry
 from ottla.tools.search import Decoder, Shown
 
 EXCERPT_CHARACTERS_MAX: Final = 120
 DELIVERY_SECONDS: Final = 20.0
 """How long a page waits for a destination that does not accept its records."""
-
-
-class PlanChangedError(OttlaError):
-    """A retry would do something else than the plan that the user has confirmed."""
+_STALE_REASON: Final = "letters of this plan are already finished, or their records have changed"
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,7 +79,7 @@ def plan_retry(options: ClientOptions, selection: Selection, decoder: Decoder | 
 
 
 def execute_plan(options: ClientOptions, selection: Selection, digest: str, report: Report) -> None:
-    """Retry the selected letters if their plan has this digest. Raises PlanChangedError otherwise.
+    """Retry the selected letters if their plan has this digest. Raises StalePlanError otherwise.
 
     `report` is valid after an exception too.
     """
@@ -87,13 +87,13 @@ def execute_plan(options: ClientOptions, selection: Selection, digest: str, repo
     # fences a retry that is running.
     plan = plan_retry(options, selection, None)
     if plan.digest != digest:
-        raise PlanChangedError("the plan has changed")
+        raise StalePlanError(_STALE_REASON)
     remaining = deque(plan.step_digests.values())
 
     def check(steps: Iterable[RetryStep]) -> None:
         for step in steps:
             if step.finished_letter and not (remaining and remaining.popleft() == _digest(step)):
-                raise PlanChangedError("the plan has changed")
+                raise StalePlanError(_STALE_REASON)
 
     retry(
         PLACEHOLDER_BOOTSTRAP_ADDRESS,
@@ -105,7 +105,7 @@ def execute_plan(options: ClientOptions, selection: Selection, digest: str, repo
         delivery_seconds=DELIVERY_SECONDS,
     )
     if remaining:
-        raise PlanChangedError("the plan has changed")
+        raise StalePlanError(_STALE_REASON)
 
 
 def _digest(step: RetryStep) -> bytes:

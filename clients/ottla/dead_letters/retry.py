@@ -482,7 +482,9 @@ class _Planner:
                     self._survey(remaining | {key: starting_at(offsets, letter.offset)})
                 progress_after = progress.with_done(range(done_from, letter.offset + 1))
                 if done_from and progress_after.required_characters > METADATA_CHARACTERS_MAX:
-                    problem = Problem(key[1], letter.offset, _TOO_MANY_GAPS_MESSAGE, "stops_partition")
+                    problem = Problem(
+                        key[1], letter.offset, _TOO_MANY_GAPS_MESSAGE, "stops_partition"
+                    )
                     yield RetryStep({key: progress}, problem=problem)
                     break
                 try:
@@ -500,7 +502,9 @@ class _Planner:
                             self._progress[key] = progress.with_done(range(letter.offset))
                         yield RetryStep({key: self._progress[key]}, problem=problem)
                         break
-                    step = RetryStep({key: progress_after.with_skipped(letter.offset)}, problem=problem)
+                    step = RetryStep(
+                        {key: progress_after.with_skipped(letter.offset)}, problem=problem
+                    )
                 self._progress |= step.progress
                 if step.is_held_back:
                     done_from = letter.offset + 1

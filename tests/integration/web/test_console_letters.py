@@ -78,6 +78,18 @@ def test_a_plan_does_not_apply_to_other_letters_at_the_same_offsets(cluster, htt
     assert committed_values(cluster, topic) == []
 
 
+def test_a_plan_does_not_apply_to_a_destination_that_was_created_again(cluster, http):
+    topic = dead_letters(cluster, "a")
+    form = confirmation_of(http.get(retry_url(topic)))
+    with Admin(cluster.bootstrap) as admin:
+        admin.delete_topic(topic)
+        admin.create_topic(topic, 1)
+    page = http.post(retry_url(topic), data=form)
+    assert page.status_code == 409
+    assert f"topic '{topic}' was deleted and created again" in text_of(page)
+    assert committed_values(cluster, topic) == []
+
+
 def test_a_retry_that_fails_halfway_counts_the_records_that_it_has_sent(cluster, http):
     topic = dead_letters(cluster, *["a"] * TRANSACTION_LETTERS_MAX)
     origin = {"topic": topic, "partition": 0, "offset": 900, "timestamp_ms": None, "group": "g"}

@@ -44,7 +44,8 @@ def add_letters(cluster, topic, *causes, first_offset=0):
 def confirmation_of(page):
     """Return the fields of the form that confirms a retry's plan."""
     form = re.search(r'value="retry">.*?</form>', page.text, re.DOTALL)[0]
-    return {"action": "retry", **dict(re.findall(r'name="(\w+)" value="([^"]*)"', form))}
+    fields = re.findall(r'name="(\w+)" value="([^"]*)"', form)
+    return {"action": "retry", **{name: html.unescape(value) for name, value in fields}}
 
 
 def committed_values(cluster, topic):
