@@ -37,9 +37,10 @@ from broker.web.console.page import (
 from broker.web.records.reading import UserTopicReader
 from broker.web.records.schemas import encode, encoder_for, find_version_following_alias
 from broker.web.records.writing import NewRecord, UnfinishedWrite, partition_with_leader
+from broker.web.stale_plans import refuse_stale_form
 from ottla.client.configs import is_compacted
 from ottla.client.consuming.fetcher import ConsumerRecord
-from ottla.client.inspection.plan_basis import basis_of, check_basis, parse_basis
+from ottla.client.inspection.plan_basis import basis_of
 from ottla.client.model import IsolationLevel
 from ottla.core.errors import ConfigError
 from ottla.core.hashing import partition_for_key
@@ -309,14 +310,16 @@ def _route_by_key(
 def _load_record_to_edit(request: PageRequest) -> _OriginalRecord | None:
     """Read the record that the query's `copy` names. Returns None if the query has no `copy`.
 
-    Raises StalePlanError if the form that was sent shows a record of an earlier topic.
+    Raises Problem 409 if the form that was sent shows a record of an earlier topic.
     """
     if not (partition_and_offset := request.query.get("copy")):
         return None
     source = request.query.get("letter") or request.path["topic"]
     basis = basis_of(map(request.user.topic, (source, request.path["topic"])))
     if request.form:
-        check_basis(request.user.admin, parse_basis(request.form.get("basis", "")))
+        refuse_stale_form(
+            request.user, request.form.get("basis", ""), "nothing was sent", "open the form again"
+        )
     listing = RecordListing(request, source)
     index, _, offset = partition_and_offset.partition(":")
     record = listing.record(index, offset)
