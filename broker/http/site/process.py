@@ -125,7 +125,11 @@ class WebProcess:
                 task = asyncio.create_task(reply(call_id, call))
                 tasks.add(task)
                 task.add_done_callback(tasks.discard)
-            raise Problem(503, "the web process has ended; try again, or read the node's log")
+            raise Problem(
+                503,
+                "the web process has ended, so the outcome of this request is unknown; the node's "
+                "log has the cause",
+            )
         finally:
             del self._inboxes[request_id]
             for task in tasks:

@@ -204,6 +204,8 @@ def _write(call: ValidatedApiRequest[Any, Any], records: list[NewRecord]) -> lis
         if idempotency_key is not None:
             advice = "with the same Idempotency-Key, which keeps each record in its partition"
         detail = f"{error.detail}; send the request again, {advice}"
+        if error.is_in_doubt:
+            detail = f"it is unknown whether the records are stored: {detail}"
         raise Problem(error.status, detail, error.code, error.headers) from None
     return [Place(*place) for place in places]
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 from ottla.core.errors import ErrorCode, ErrorWithAdvice, OttlaError, ProtocolError
 
 
@@ -31,7 +33,10 @@ class LoginRefusedError(AuthenticationError):
 
 
 class DeadlineError(ClientError):
-    """An operation did not succeed within its deadline, in spite of retries."""
+    """An operation has reached its deadline, in spite of retries.
+
+    A change that was sent to the cluster may still take effect.
+    """
 
 
 class UnsupportedApiError(ClientError):
@@ -118,11 +123,19 @@ def protocol_error(code: int, subject: str, message: str | None = None) -> Proto
             ErrorCode.UNKNOWN_SERVER_ERROR, f"{subject}: the cluster returned error {code}"
         )
     if message:
-        return ProtocolError(error_code, message if subject in message else f"{subject}: {message}")
+        text = message if _names_subject(message, subject) else f"{subject}: {message}"
+        return ProtocolError(error_code, text)
     phrase = _ERROR_PHRASES.get(error_code)
     if phrase is None:
         return ProtocolError(error_code, f"{subject}: the cluster returned {error_code.name}")
     return ProtocolError(error_code, f"{subject} {phrase}")
+
+
+def _names_subject(message: str, subject: str) -> bool:
+    """Return whether a message names `subject`, also as "Topic 'orders'" or "topic orders"."""
+    unquoted = re.escape(subject.replace("'", ""))
+    pattern = rf"{unquoted}(?![\w.-])"
+    return subject in message or bool(re.search(pattern, message.replace("'", ""), re.IGNORECASE))
 
 
 def check_code(code: int, subject: str, message: str | None = None) -> None:

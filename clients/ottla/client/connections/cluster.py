@@ -134,6 +134,7 @@ class Cluster(ClientContext):
         self._epochs = LeaderEpochs()
         self._was_connected = False
         self._has_current_epochs = True
+        self._changes_sent = 0
 
     def _finish(self, *, has_failed: bool) -> None:
         self.close()
@@ -192,7 +193,12 @@ class Cluster(ClientContext):
 
     def _connect(self, address: Address, step_ms: int) -> Connection:
         """Open a connection. `step_ms` limits each step, such as the TCP connect or ApiVersions."""
-        return Connection.open(address, replace(self.options, connect_timeout_ms=step_ms))
+        connection = Connection.open(address, replace(self.options, connect_timeout_ms=step_ms))
+        connection.on_change_sent = self._count_change
+        return connection
+
+    def _count_change(self) -> None:
+        self._changes_sent += 1
 
     def _no_cluster_error(self, addresses: str, reasons: Collection[str]) -> NoClusterError:
         remedy = "start one with 'ottla up', or name another with --bootstrap or --cluster"
@@ -515,12 +521,17 @@ class Cluster(ClientContext):
 
         Retriable errors are lost connections, ProtocolErrors marked as retriable, and an
         unreachable cluster that was reached before. DeadlineError names `what` and the last reason.
+
+        If an attempt has sent a change, DeadlineError says that the outcome is unknown. Even a
+        retriable error code does not prove a failure: a controller or a coordinator may return it
+        for a change that its successor commits.
         """
         if timeout_ms is None:
             timeout_ms = self.options.timeout_ms
         deadline_ms = self.now_ms() + timeout_ms
         switch_broker_at_ms = self.now_ms() + SWITCH_BROKER_AFTER_MS
         backoff = Backoff(BACKOFF_MS_MIN, BACKOFF_MS_MAX)
+        earlier_changes = self._changes_sent
         while True:
             try:
                 return attempt()
@@ -530,9 +541,13 @@ class Cluster(ClientContext):
                 # `sentence` returns the error's text without its error code.
                 reason = sentence(error)
                 if self.now_ms() + backoff.delay_ms >= deadline_ms:
-                    raise DeadlineError(
-                        f"{what} did not succeed within {timeout_ms / 1000:g} s: {reason}"
-                    ) from error
+                    within = f"within {timeout_ms / 1000:g} s"
+                    outcome = (
+                        f"was not confirmed {within}, so its outcome is unknown"
+                        if self._changes_sent > earlier_changes
+                        else f"did not succeed {within}"
+                    )
+                    raise DeadlineError(f"{what} {outcome}: {reason}") from error
             self.options.on_retry(f"{what}: {reason}; trying again")
             self.pause(backoff.next_delay_ms())
             if self.now_ms() >= switch_broker_at_ms:

@@ -8,7 +8,7 @@ are kept. After any failure the connection is closed for good, and its owner ope
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from struct import Struct
 from typing import cast
@@ -59,6 +59,17 @@ _VERSION_MAX_BY_API: dict[ApiKey, int] = {
     ApiKey.ADD_PARTITIONS_TO_TXN: 3,
     ApiKey.TXN_OFFSET_COMMIT: 5,
 }
+_CHANGING_VERBS = frozenset(
+    {"ALTER", "COMMIT", "CREATE", "DELETE", "ELECT", "END", "REMOVE", "UNREGISTER", "UPDATE"}
+)
+_CHANGING_APIS = frozenset(
+    {key for key in ApiKey if _CHANGING_VERBS.intersection(key.name.split("_"))}
+    | {ApiKey.ADD_RAFT_VOTER, ApiKey.OTTLA_CALL, ApiKey.WRITE_TXN_MARKERS}
+)
+"""The APIs whose requests change the cluster, unless they have `validate_only` set.
+
+Produce is absent, because a producer reports the outcome of each batch.
+"""
 _PIPELINED_BYTES_MAX = 64 << 10
 """The most bytes of requests in flight in `request_all`.
 
@@ -91,6 +102,8 @@ class Connection:
         self.is_accepted = False
         """Whether the broker has responded to a request other than ApiVersions. If it closes the
         connection before that, it may expect the client to authenticate."""
+        self.on_change_sent: Callable[[], None] = lambda: None
+        """Called for each request that changes the cluster, before its first byte is sent."""
         self._reauthenticate_at_ms: int | None = None
         """When to authenticate again, before the session ends (KIP-368)."""
         self._next_correlation_id = 0
@@ -235,6 +248,8 @@ class Connection:
         message.encode_into(frame, version)
         _FRAME_LENGTH_STRUCT.pack_into(frame, 0, len(frame) - 4)
         timeout_ms = timeout_ms or self.options.request_timeout_ms
+        if key in _CHANGING_APIS and not getattr(message, "validate_only", False):
+            self.on_change_sent()
         try:
             self.transport.send(frame, timeout_ms)
         except OSError as error:

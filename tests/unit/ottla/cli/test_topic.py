@@ -34,7 +34,7 @@ def test_create_what_exists(ottla: CommandLine) -> None:
     ottla.kafka.create("orders")
     done = ottla("topic", "create", "orders", "new")
     assert done.code == 1
-    assert "error: topic 'orders': Topic 'orders' already exists." in done.errors
+    assert "error: Topic 'orders' already exists." in done.errors
     done = ottla("topic", "create", "orders", "new", "--if-not-exists")
     assert done.code == 0
     assert done.lines[0] == "Topic orders exists already."

@@ -218,6 +218,24 @@ def test_the_deadline(kafka: FakeKafka) -> None:
     kafka.errors[ApiKey.CREATE_TOPICS].extend([ErrorCode.NOT_CONTROLLER] * 100)
     with (
         Admin(kafka.bootstrap, options=kafka.options(2_000)) as admin,
-        pytest.raises(DeadlineError, match="creating topics did not succeed within 2 s"),
+        pytest.raises(DeadlineError, match="creating topics was not confirmed within 2 s"),
     ):
         admin.create_topic("t")
+
+
+def test_a_change_without_a_response_is_not_reported_as_failed(kafka: FakeKafka) -> None:
+    kafka.lose_answers[ApiKey.CREATE_TOPICS] = 1_000
+    with Admin(kafka.bootstrap, options=kafka.options(2_000)) as admin:
+        with pytest.raises(DeadlineError, match="its outcome is unknown"):
+            admin.create_topic("t")
+        assert "t" in kafka.topics
+        with pytest.raises(DeadlineError, match="did not succeed"):
+            admin.create_topics([NewTopic("dry", 1, 1)], validate_only=True)
+
+
+def test_a_change_that_was_never_sent_is_reported_as_failed(kafka: FakeKafka) -> None:
+    with Admin(kafka.bootstrap, options=kafka.options(2_000)) as admin:
+        admin.create_topic("first")
+        kafka.lose_answers[ApiKey.FIND_COORDINATOR] = 1_000
+        with pytest.raises(DeadlineError, match="did not succeed"):
+            admin.delete_groups(["readers"])

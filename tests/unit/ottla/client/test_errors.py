@@ -29,3 +29,16 @@ def test_sentences_of_other_errors() -> None:
     assert sentence(ClientError("why")) == "why"
     assert sentence(ProtocolError(ErrorCode.INVALID_REQUEST)) == "INVALID_REQUEST"
     assert sentence(ValueError()) == "ValueError"
+
+
+@pytest.mark.parametrize(
+    ("message", "prefix"),
+    [
+        ("Topic 'a' already exists.", ""),
+        ("The topic a currently has 2 partition(s).", ""),
+        ("Topic already has 2 partition(s).", "topic 'a': "),
+        ("Topic 'a.b' is in the way.", "topic 'a': "),
+    ],
+)
+def test_an_error_names_its_topic_once(message: str, prefix: str) -> None:
+    assert sentence(protocol_error(36, "topic 'a'", message)) == prefix + message
