@@ -466,10 +466,17 @@ def _parse_entries(
     *,
     prefix: bool,
 ) -> list[Acl]:
-    from ottla.core.security.acl_words import entries, parse_principal, parse_resource
+    from ottla.core.security.acl_words import (
+        entries,
+        parse_principal,
+        parse_resource,
+        several_principals_fault,
+    )
     from ottla.core.security.acls import WILDCARD
     from ottla.core.security.authorization import host_fault
 
+    if fault := several_principals_fault(principal):
+        raise typer.BadParameter(fault)
     for host in hosts or ():
         if fault := host_fault(host):
             raise typer.BadParameter(fault, param_hint="--host")

@@ -79,6 +79,17 @@ def parse_principal(text: str) -> str:
     return f"{kind}:{name}"
 
 
+def several_principals_fault(principal: str) -> str | None:
+    """Return an error message if the text is a list such as ``User:alice,User:bob``, or else None.
+
+    A comma alone proves no list, because a certificate's name has commas: ``User:CN=a,OU=b``.
+    """
+    separators = ",;" if "=" in principal else r",;\s"
+    if re.search(rf"[{separators}]\s*(user|group):", principal, re.IGNORECASE):
+        return f"'{principal}' names several principals; add an entry for each of them"
+    return None
+
+
 def parse_resource(text: str) -> Resource:
     """Parse a resource such as ``topic:orders``, ``group:billing`` or ``cluster``.
 
@@ -161,6 +172,8 @@ def never_matches(acl: Acl) -> str | None:
 
     Brokers store such an entry anyway.
     """
+    if fault := several_principals_fault(acl.principal):
+        return fault
     kind, _, user = acl.principal.partition(":")
     if kind.strip().lower() in ("group", "groups", "role") and kind != "Group":
         return f"'{acl.principal}' matches no group of users; write Group:{user.strip()}"
@@ -168,6 +181,8 @@ def never_matches(acl: Acl) -> str | None:
         return f"'{acl.principal}' matches no user; write User:{user.strip()}, with a capital U"
     if user != user.strip():
         return f"the spaces in '{acl.principal}' count as part of the name; leave them out"
+    if re.fullmatch(r"[^=,]+(,[^=,]+)+", user):
+        return f"the commas in '{acl.principal}' count as part of the name; add an entry for each"
     if acl.principal != "User:*" and user.endswith(WILDCARD):
         noun = kind.lower()
         return f"only User:* is a wildcard, not '{acl.principal}'; add an entry for each {noun}"

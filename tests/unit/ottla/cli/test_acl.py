@@ -8,6 +8,8 @@ import pytest
 
 from ottla.client.admin import Admin
 from ottla.core.errors import ErrorCode, ProtocolError
+from ottla.core.security.acl_words import entries, never_matches, parse_resource
+from ottla.core.security.acls import AclPermission
 from ottla.protocol.api import ApiKey
 from tests.support.client.access_kafka import AccessKafka
 from tests.support.client.command_line import CommandLine
@@ -228,6 +230,10 @@ def test_settings_that_cannot_be_read_are_mentioned(
         ("allow alice write group:g", "'write' is no operation on a group; choose from read"),
         ("allow alice produce group:g", "'produce' is for topics and transactional ids"),
         ("allow alice read topic:t --host 10.0.0.0/99", "is not a range of addresses"),
+        ("allow User:alice,User:bob read topic:t", "names several principals"),
+        ("deny 'alice; Group:ops' read topic:t", "names several principals"),
+        ("deny 'User:alice User:bob' read topic:t", "names several principals"),
+        ("allow User:CN=a,OU=b,User:CN=c read topic:t", "names several principals"),
         ("deny alice consume topic:t", "deny single operations"),
         ("remove any", "name the resources"),
         ("remove alice read", "name the resources"),
@@ -249,6 +255,7 @@ def test_wrong_usage(ottla: CommandLine, kafka: AccessKafka, line: str, words: s
         ("'User: alice' read topic:a", "spaces"),
         ("group:ops read topic:a", "write Group:ops"),
         ("Group:* read topic:a", "an entry for each group"),
+        ("alice,bob read topic:a", "commas"),
         ("User:al* read topic:a", "only User:*"),
         ("alice read topic:sec*", "as a prefix"),
         ("alice read group:sec*", "as a prefix"),
@@ -261,3 +268,15 @@ def test_an_entry_that_never_matches_is_added_with_a_warning(ottla, line, reason
     assert done.code == 0
     assert done.lines[0].startswith("Added")
     assert done.errors.count(reason) == 1
+
+
+def test_a_stored_entry_for_a_list_of_principals_can_be_removed(ottla, kafka):
+    principal = "User:alice,User:bob"
+    acls = entries(
+        AclPermission.ALLOW, principal, "read", [parse_resource("topic:a")], ["*"], prefix=False
+    )
+    with Admin(kafka.bootstrap, options=kafka.options()) as admin:
+        admin.create_acls(acls)
+    assert "names several principals" in never_matches(acls[0])
+    assert ottla("acl", "remove", principal).code == 0
+    assert not kafka.acls
