@@ -43,10 +43,10 @@ def broker_rows(
     for broker_id, broker in sorted(state.brokers.items()):
         if broker.fenced:
             status = "fenced"
-        elif not broker.active:
-            status = "stopping"
         elif snapshot is not None and broker_id in snapshot.silent:
             status = "silent"
+        elif not broker.active:
+            status = "stopping"
         else:
             status = "up"
         rows[broker_id] = BrokerRow(broker_id, addresses[broker_id], broker.rack, status)

@@ -19,9 +19,10 @@ import msgspec
 from msgspec import Raw, Struct, field
 
 from broker.http.site.samples import ClusterTrafficSample
+from ottla.core.addresses import SERVING_BROKER
 from ottla.core.security.acls import Operation, ResourceType
 
-PLACEHOLDER_BOOTSTRAP_ADDRESS: Final = "this-broker.invalid:1"
+PLACEHOLDER_BOOTSTRAP_ADDRESS: Final = f"{SERVING_BROKER.host}:{SERVING_BROKER.port}"
 """The bootstrap address of the web process's clients. It is never resolved."""
 BODY_BYTES_MAX: Final = 2 * 1024 * 1024
 FRAME_LENGTH_PREFIX_BYTES: Final = 4
@@ -87,6 +88,8 @@ class Request(Struct, tag=True):
     """The groups that the user's token names."""
     has_all_rights: bool = False
     """Whether the user has every right, so that no `CheckRights` call is needed."""
+    has_controller: bool = True
+    """Whether the node reaches an active controller. If not, its metadata may be outdated."""
     schemas_end: tuple[bytes, int] | None = None
     """The log id and end offset of the schemas topic, if known. Only registry requests have it."""
 

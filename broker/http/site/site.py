@@ -394,6 +394,7 @@ class _SiteRequest:
             has_all_rights=self.login is not None
             and self._services.authorizer.allows_all
             and not self._site.settings.web.read_only,
+            has_controller=self._site.gateway.broker.client.caught_up,
         )
 
     async def serve(self, call: Any) -> Reply:

@@ -37,7 +37,7 @@ from broker.http.site.moves import move_rows
 from broker.http.site.problems import Problem
 from broker.server.settings import NodeSettings
 from controller.metadata.state import BrokerRegistration, TopicMetadata
-from ottla.core.addresses import Address
+from ottla.core.addresses import SERVING_BROKER, Address
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.health.definitions import lagging_replicas
 from ottla.core.health.unseen import UncheckedPart, UncheckedReason
@@ -195,7 +195,7 @@ class WebCallHandler:
         raise ProtocolError(AUTHORIZATION_ERROR_CODES[resource], message)
 
     def _broker_by_address(self, address: str) -> int:
-        if address == messages.PLACEHOLDER_BOOTSTRAP_ADDRESS:
+        if address == str(SERVING_BROKER):
             return self._services.node_id
         for broker in self._services.metadata.state.brokers.values():
             if not broker.fenced and self._address_of(broker) == address:

@@ -171,7 +171,14 @@ class Console:
                     result = action(page_request)
             except EXPECTED_ERRORS as error:
                 problem = problem_from_exception(error)
-        match result or page.show(page_request):
+        try:
+            result = result or page.show(page_request)
+        except EXPECTED_ERRORS:
+            # An overload fails both. Only the action's error says whether a change was made.
+            if problem is not None and problem.status == 503:
+                raise problem from None
+            raise
+        match result:
             case Redirect(url):
                 return _redirect(url)
             case Download(data, file_name):
@@ -196,6 +203,7 @@ class Console:
             "read_only": self._settings.read_only,
             "has_session": request.has_session,
             "is_inside": request.principal is not None,
+            "has_controller": request.has_controller,
             "token": request.form_token,
             "problem": problem,
             "done": dict(parse_qsl(request.query.decode("latin-1"))).get("done"),

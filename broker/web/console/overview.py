@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from broker.http.site.messages import DescribeHealth, DescribeLags
+from broker.http.site.messages import DescribeHealth, DescribeLags, Health
 from broker.http.site.samples import ClusterTrafficSample
 from broker.web.console.page import PageDeclaration, PageRequest, TemplateView
 from broker.web.console.waiting_letters import DeadLetterCounter
@@ -111,7 +111,7 @@ def show(request: PageRequest) -> TemplateView:
             "more_letter_topics": len(waiting[DEAD_LETTER_TOPICS_SHOWN_MAX:]),
             "uncounted_topics": sum(count.has_more and not count.letters for count in counts),
             "unreadable_topics": len(letter_topics) - len(readable),
-            "live_brokers": sum(broker.state != "fenced" for broker in health.brokers),
+            "live_brokers": _count_live_brokers(health),
             "topics": len(topics) - len(internal),
             "internal_topics": len(internal),
             # Internal partitions are included, to match the numbers in the health findings.
@@ -128,6 +128,16 @@ def show(request: PageRequest) -> TemplateView:
             "lagging": [total for total in lagging if total[1]],
         },
     )
+
+
+def _count_live_brokers(health: Health) -> int | None:
+    """Return how many brokers are up, or None if that is not known yet.
+
+    Without a controller, nobody fences a dead broker, so only the brokers' responses count.
+    """
+    if health.controller_id is None and not health.is_checked:
+        return None
+    return sum(broker.state in ("up", "stopping") for broker in health.brokers)
 
 
 def _plots(samples: Sequence[ClusterTrafficSample]) -> Iterator[Plot]:

@@ -86,10 +86,7 @@ def show(request: PageRequest) -> TemplateView:
     sizes = user.log_offsets_and_sizes_of((move.topic, move.index) for move in page.rows).sizes
     now_ms = round(time.monotonic() * 1000)
     rows = [_MOVE_TRACKER.observe(move, sizes, states, now_ms) for move in page.rows]
-    if health.controller_id is None:
-        delays = ["This broker reaches no active controller, so the list may be outdated."]
-    else:
-        delays = _delays(user)
+    delays = [] if health.controller_id is None else _delays(user)
     return TemplateView("reassignments.html", {"page": page, "rows": rows, "delays": delays})
 
 

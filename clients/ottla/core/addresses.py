@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 
 class Address(NamedTuple):
@@ -15,4 +15,13 @@ class Address(NamedTuple):
     port: int
 
     def __str__(self) -> str:
+        if self == SERVING_BROKER:
+            return "this web address"
         return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
+
+
+SERVING_BROKER: Final = Address("this-broker.invalid", 1)
+"""The placeholder for the broker that serves a request to the console or the HTTP API.
+
+It is never resolved. Its text form completes the words "the broker at" in error messages.
+"""

@@ -136,6 +136,10 @@ def test_the_page_follows_the_loss_of_the_leader_and_then_of_the_quorum():
             cluster.kill(second)
             wait_for("reaches no active controller")
             assert "is the active controller" not in brokers_page(http)
+            wait_until(lambda: "Brokers up1 of 3" in text_of(http.get("/console/")))
+            for path in ("", "topics", "reassignments"):
+                text = text_of(http.get(f"/console/{path}"))
+                assert text.count("reaches no active controller") == 1, text
             assert f"node.id {survivor}" in text_of(http.get(f"/console/brokers/{survivor}"))
 
             cluster.start_all()
@@ -152,5 +156,5 @@ def test_the_page_does_not_wait_for_a_leader_that_hangs():
             page = http.get("/console/brokers")
             cluster.kill_all()
     # On a slow machine, the broker already refuses all pages.
-    assert re.search("reaches no active controller|may be cut off", page.text)
+    assert re.search("[nN]o active controller|may be cut off", page.text)
     assert page.elapsed.total_seconds() < 7  # other operations of the console may take 8 s

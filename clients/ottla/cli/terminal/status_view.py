@@ -56,6 +56,7 @@ def status_view(
     if seen.controller_id is None:
         advice = with_cluster("No controller is active. 'ottla doctor' says what to do.")
         lines.append(Text(advice, style="red"))
+        lines.append(Text("Leaders and in-sync replicas may be outdated, and offsets missing."))
     elif all(row.broker_id != seen.controller_id for row in seen.brokers):
         lines.append(Text(f"Node {seen.controller_id} is the active controller."))
     if seen.topics:

@@ -93,6 +93,7 @@ def test_an_active_controller_that_is_no_broker_is_named() -> None:
     assert "Node 101 is the active controller." in shown(replace(status(), controller_id=101), {})
     lines = shown(replace(status(), controller_id=None), {})
     assert "No controller is active. 'ottla doctor' says what to do." in lines
+    assert "Leaders and in-sync replicas may be outdated, and offsets missing." in lines
 
 
 def test_without_rates_there_is_no_column_of_them() -> None:
