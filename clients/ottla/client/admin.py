@@ -332,10 +332,22 @@ class Admin(ClientContext):
         self, topic: UndeletableTopic, name: str | None = None, *, validate_only: bool = False
     ) -> CreatedTopic:
         """Bring back a deleted topic with its records, settings and committed offsets. Without
-        `name`, it gets the name that it had."""
+        `name`, it gets the name that it had.
+
+        Raises TOPIC_ALREADY_EXISTS if another topic has the name.
+        """
         # Ottla undeletes a topic if CreateTopics has this setting with the topic's id.
         new = NewTopic(name or topic.name, -1, -1, {UNDELETE: uuid_text(topic.topic_id)})
-        return self.create_topics([new], validate_only=validate_only)[0]
+        created = self.create_topics([new], validate_only=validate_only)[0]
+        # If a response is lost, the retry treats TOPIC_ALREADY_EXISTS as success. The existing
+        # topic may be another one with the same name, so compare the topic ids.
+        is_assumed = not validate_only and created.topic_id != topic.topic_id
+        if is_assumed and self.describe_topic(new.name).topic_id != topic.topic_id:
+            raise ProtocolError(
+                ErrorCode.TOPIC_ALREADY_EXISTS,
+                f"another topic has the name '{new.name}': undelete this one under another name",
+            )
+        return created
 
     def purge_topic(self, topic: UndeletableTopic) -> None:
         """Permanently remove the stored data of a deleted topic.

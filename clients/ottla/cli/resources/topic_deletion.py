@@ -421,13 +421,7 @@ def undelete(
     with common.admin(bootstrap) as admin:
         topic = _select_deleted_topic(admin.list_deleted_topics(), name, topic_id)
         name = new_name or name
-        created = admin.undelete_topic(topic, name, validate_only=not execute)
-        # If a response is lost, the client retries and treats TOPIC_ALREADY_EXISTS as success. The
-        # existing topic may be another one with the same name, so compare the topic ids.
-        is_assumed = execute and created.topic_id != topic.topic_id
-        if is_assumed and admin.describe_topic(name).topic_id != topic.topic_id:
-            fail(f"another topic has the name '{name}'; choose a new name with --as")
-            raise typer.Exit(1)
+        admin.undelete_topic(topic, name, validate_only=not execute)
         fault = (
             _await_undeleted_readable(admin, bootstrap, name, topic.partition_count)
             if execute
