@@ -34,6 +34,7 @@ PHONE = {"width": 375, "height": 720}
 PICTURES = {
     "overview": ("/", "Records per second"),
     "topics": ("/topics", "payments"),
+    "deleted-topics": ("/deleted-topics", "an administrator sees all"),
     "topic": ("/topics/orders", "End offset"),
     "settings": ("/topics/_schemas/settings?edit=retention.ms", "compact"),
     "records": (
@@ -55,6 +56,7 @@ PICTURES = {
     "retry": ("/dead-letters/orders.dlt/retry", "Send them again"),
     "brokers": ("/brokers", "leads the quorum"),
     "broker-settings": ("/brokers/1", "node.id"),
+    "clients": ("/clients", "billing-1"),
     "reassignments": ("/reassignments", "archive"),
     "mirrors": ("/mirrors", "legacy.invoices"),
     "transactions": ("/transactions", "refunds-1"),

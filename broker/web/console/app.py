@@ -28,6 +28,7 @@ from broker.web.console import (
     clients,
     consoles,
     dead_letters,
+    deleted_topics,
     groups,
     mirrors,
     overview,
@@ -68,6 +69,7 @@ FORM_FIELDS_MAX: Final = 50
 PAGES: Final = (
     *overview.PAGES,
     *topics.PAGES,
+    *deleted_topics.PAGES,
     *topic_settings.PAGES,
     *records.PAGES,
     *schemas.PAGES,

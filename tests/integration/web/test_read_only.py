@@ -4,6 +4,7 @@ import pytest
 
 from broker.http.site.read_only import is_read_only_request
 from ottla.client import Admin, Producer
+from ottla.core.identifiers import uuid_text
 from ottla.dead_letters.headers import dead_letter_headers
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.incremental_alter_configs_request import (
@@ -48,6 +49,7 @@ def test_no_api_that_alters_counts_as_reading():
 
 def test_a_read_only_broker_shows_everything_and_changes_nothing(tmp_path):
     settings = {"http.read.only": True, "audit.log.file": str(tmp_path / "audit.log")}
+    settings["ottla.topic.undelete.ms"] = 86_400_000
     with (
         Cluster(1, settings=settings) as cluster,
         Admin(cluster.bootstrap) as admin,
@@ -62,15 +64,17 @@ def test_a_read_only_broker_shows_everything_and_changes_nothing(tmp_path):
             producer.send("kept", b"one")
         admin.set_offsets("readers", {("kept", 0): 0})
         admin.set_password("alice", "a password")
+        admin.create_topic("gone", 1)
+        admin.delete_topic("gone")
         for path in (
             *("topics", "topics/kept", "topics/kept/records", "topics/kept/records/0/0"),
             *("topics/kept/settings", "groups", "group?id=readers", "users", "rights", "audit"),
-            *("dead-letters", "dead-letters/kept.dlt", "topics/kept/consumers"),
+            *("dead-letters", "dead-letters/kept.dlt", "topics/kept/consumers", "deleted-topics"),
         ):
             page = http.get(f"/console/{path}")
             assert page.status_code == 200, text_of(page)
             assert "Read-only" in page.text
-            for offer in ('method="post"', "/produce", "/reset", "/retry"):
+            for offer in ('method="post"', "/produce", "/reset", "/retry", "Undelete"):
                 assert offer not in page.text, path
         assert http.get("/console/topics/kept/export").is_success
         page = http.get("/console/schemas/new")
@@ -78,6 +82,11 @@ def test_a_read_only_broker_shows_everything_and_changes_nothing(tmp_path):
         form = {"token": web.token_of(page), "subject": "s", "schema": '"int"'}
         assert "is valid," in text_of(http.post(page.url, data={**form, "action": "check"}))
         assert "http.read.only" in text_of(http.post(page.url, data={**form, "action": "register"}))
+        topic_id = uuid_text(admin.list_deleted_topics()[0].topic_id)
+        form |= {"action": "undelete", "topic_id": topic_id, "name": "gone"}
+        refusal = text_of(http.post("/console/deleted-topics", data=form))
+        assert "http.read.only" in refusal
+        assert topic_id in refusal
         offsets = [{"topic": "kept", "partition": 0, "offset": 1}]
         for refused in (
             http.post("/v1/topics", json={"name": "new"}),
