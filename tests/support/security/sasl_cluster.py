@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
@@ -83,7 +83,7 @@ class Secured:
 
 
 @contextmanager
-def sasl_cluster(folder: Path) -> Iterator[Secured]:
+def sasl_cluster(folder: Path, more_settings: Mapping[str, str] | None = None) -> Iterator[Secured]:
     """It has the user USER and the topic "orders". Sessions on SASL_SSL last for REAUTH_MS."""
     authority = Authority(folder)
     node = authority.sign("node", "IP:127.0.0.1")
@@ -108,6 +108,7 @@ def sasl_cluster(folder: Path) -> Iterator[Secured]:
         "listener.name.sasl_ssl.connections.max.reauth.ms": REAUTH_MS,
         # Clients repeat a wrong password quickly. The delay would spill over into other tests.
         "connection.failed.authentication.delay.ms": 0,
+        **(more_settings or {}),
     }
     LocalCluster.create(folder / "cluster", ClusterPlan(CLUSTER_ID, nodes, settings))
     with Cluster(directory=folder / "cluster") as cluster, Admin(cluster.bootstrap) as admin:
