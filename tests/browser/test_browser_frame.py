@@ -6,6 +6,7 @@ import pytest
 
 from ottla.client import Admin, Producer
 from ottla.client.configs import ConfigResource, ResourceKind
+from ottla.client.inspection.plan_basis import parse_basis
 from ottla.client.model import OffsetSpec
 from ottla.core.security.acls import Acl, AclPermission, Operation, PatternType, ResourceType
 from ottla.testing import Cluster
@@ -175,7 +176,8 @@ def test_the_forms_of_a_topic_apply_only_what_the_page_showed(page, expect, admi
     visit(page, f"topics/{name}")
     admin.delete_topic(name)
     admin.create_topic(name, 3)
-    old_id = page.locator("[name=topic_id]").first.input_value()
+    basis = parse_basis(page.locator("[name=basis]").first.input_value())
+    old_id = basis.topics[name].topic_id
     wait_until(lambda: shows('value="0 0 0"') and not shows(old_id))
     assert "created again" in send("to delete it", name, "Delete")
     produce(cluster, name, 3)
@@ -186,8 +188,8 @@ def test_the_forms_of_a_topic_apply_only_what_the_page_showed(page, expect, admi
     starts = admin.list_offsets(dict.fromkeys(keys, OffsetSpec.EARLIEST))
     assert [start.offset for start in starts.values()] == [1, 1, 1]
     admin.create_partitions(name, 4)
-    wait_until(lambda: shows('name="shown_partitions" value="4"'))
-    assert "grown to 4" in send("New total", "5", "Add partitions")
+    wait_until(lambda: shows("<dt>Partitions</dt><dd>4</dd>"))
+    assert "partitions of topic" in send("New total", "5", "Add partitions")
     assert "above the current 4" in send("New total", "4", "Add partitions")
     assert "The change is saved" in send("New total", "5", "Add partitions")
 

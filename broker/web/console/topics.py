@@ -19,8 +19,10 @@ from broker.web.console.page import (
     link,
     parse_number,
 )
+from broker.web.stale_plans import refuse_stale_form
 from broker.web.user_request import UserRequest
 from ottla.client.inspection.activity import activity_of
+from ottla.client.inspection.plan_basis import basis_of
 from ottla.client.model import TopicDescription
 from ottla.core.health.definitions import lagging_replicas
 from ottla.core.security.acls import Operation, ResourceType
@@ -118,6 +120,7 @@ def show_topic(request: PageRequest) -> TemplateView:
     settings = {entry.name: entry.value for entry in topics.settings_of(user, topic.name) or ()}
     mirror = user.admin.mirror_of(topic.name) if settings else None
     values = {
+        "basis": basis_of([topic], all_partitions=True),
         "mirror": mirror,
         "page": page,
         "facts": facts,
@@ -146,13 +149,10 @@ def _why_records_cannot_be_deleted(
 
 
 def _unchanged_topic(request: PageRequest) -> TopicDescription:
-    """Return the topic of a form. Raises Problem 412 if it differs from what the form showed."""
-    topic = topic_settings.shown_topic(request)
-    count = len(topic.partitions)
-    if request.form.get("shown_partitions", str(count)) != str(count):
-        raise Problem(
-            412, f"the topic has grown to {count} partitions meanwhile, so nothing was changed"
-        )
+    """Return the topic of a form. Raises Problem 409 if it differs from what the form showed."""
+    topic = request.user.topic(request.path["topic"])
+    if basis := request.form.get("basis"):
+        refuse_stale_form(request.user, basis, "nothing is changed", "check the topic below")
     return topic
 
 
