@@ -30,6 +30,7 @@ from ottla.cli.options.safeguards import (
 from ottla.cli.terminal.output import note, print_json, print_table, say, suggest, visible
 from ottla.core.errors import ConfigError, ProtocolError
 from ottla.core.text.units import bytes_text, exact_bytes_text
+lazy from ottla.client.inspection.plan_basis import unchanged_topics
 
 if TYPE_CHECKING:
     from ottla.client.admin import Admin
@@ -227,7 +228,9 @@ def apply(
             f"warning: the plan lowers the replication factor of {named('partition', shrinking)}."
         )
         if execute and must_ask(yes):
-            confirm([warning], "Apply it")
+            topics = {topic for topic, _ in targets}
+            with common.admin(bootstrap) as admin, unchanged_topics(admin, topics):
+                confirm([warning], "Apply it")
         else:
             note(warning)
     if execute:

@@ -40,6 +40,7 @@ from ottla.cli.terminal.output import (
 )
 from ottla.client.settings.target import Target, find_target
 from ottla.core.errors import ConfigError, ErrorCode, OttlaError, ProtocolError
+lazy from ottla.client.inspection.plan_basis import unchanged_topics
 
 if TYPE_CHECKING:
     from ottla.tools.apply.execution import Applier
@@ -159,7 +160,8 @@ def apply(
                 is_refused = bool(plan.obstacles(consents) if execute else plan.refusals)
                 if execute and not is_refused:
                     if must_ask(yes):
-                        confirm(_removal_lines(plan), "Apply")
+                        with unchanged_topics(admin, plan.topics):
+                            confirm(_removal_lines(plan), "Apply")
                     applier.execute(plan, consents)
                     if plan.goals:
                         wait_for(admin, plan.goals)

@@ -19,6 +19,8 @@ from ottla.cli.options.safeguards import (
 )
 from ottla.cli.options.units import setting_value
 from ottla.cli.terminal.output import print_json, print_table, say, visible
+lazy from ottla.client.configs import ResourceKind
+lazy from ottla.client.inspection.plan_basis import unchanged_topics
 
 if TYPE_CHECKING:
     from ottla.client.configs import ConfigChange, ConfigResource
@@ -182,7 +184,9 @@ def _alter_configs(
     with common.admin(bootstrap) as admin:
         if not dry_run and must_ask(yes) and any(map(_can_remove_records, changes)):
             admin.alter_configs(resource, changes, validate_only=True)
-            confirm(removals(admin.describe_configs(resource), changes), f"Change {resource}")
+            topics = [resource.name] if resource.kind is ResourceKind.TOPIC else []
+            with unchanged_topics(admin, topics):
+                confirm(removals(admin.describe_configs(resource), changes), f"Change {resource}")
         admin.alter_configs(resource, changes, validate_only=dry_run)
     names = ", ".join(change.key for change in changes)
     if json_output:
@@ -243,7 +247,7 @@ def _selected_resource(
     group: str | None,
     client_metrics: str | None,
 ) -> ConfigResource:
-    from ottla.client.configs import ConfigResource, ResourceKind
+    from ottla.client.configs import ConfigResource
 
     resources = []
     if topic is not None:

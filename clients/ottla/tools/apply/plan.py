@@ -15,7 +15,7 @@ from dataclasses import dataclass, field
 from enum import Enum
 from typing import NamedTuple, TypeAlias
 
-from ottla.client.configs import ConfigResource
+from ottla.client.configs import ConfigResource, ResourceKind
 from ottla.client.quotas import QuotaEntity
 from ottla.core.security.acl_words import command
 from ottla.core.security.acls import Acl
@@ -222,6 +222,17 @@ class Plan:
     def goals(self) -> list[Goal]:
         """The replication factors that the cluster has yet to reach after the plan is executed."""
         return [step.goal for step in self.steps if isinstance(step, ChangeReplicationFactor)]
+
+    @property
+    def topics(self) -> set[str]:
+        """The names of the topics that the plan changes or deletes."""
+        names = set()
+        for step in self.steps:
+            if isinstance(step, AddPartitions | ChangeReplicationFactor | DeleteTopic):
+                names.add(step.name)
+            elif isinstance(step, ChangeSettings) and step.resource.kind is ResourceKind.TOPIC:
+                names.add(step.resource.name)
+        return names
 
     def obstacles(self, consents: Collection[Consent] = ()) -> list[str]:
         """Return the refusals, and the risks without consent. Any of them blocks the whole plan."""

@@ -246,6 +246,19 @@ def test_a_plan_that_was_edited_carelessly_is_noticed(ottla, cluster, tmp_path):
     assert "lowers the replication factor" in ottla("reassign", "apply", str(file)).errors
 
 
+def test_a_confirmed_plan_is_refused_if_its_topic_has_changed(
+    ottla, cluster, tmp_path, monkeypatch
+):
+    cluster.add("edited", 0, (1, 2, 3))
+    file = tmp_path / "plan.json"
+    file.write_text('{"partitions": [{"topic": "edited", "partition": 0, "replicas": [3]}]}')
+    module = "ottla.cli.moves.reassign"
+    monkeypatch.setattr(f"{module}.must_ask", lambda yes: True)
+    monkeypatch.setattr(f"{module}.confirm", lambda *_: cluster.add("edited", 1, (1, 2, 3)))
+    assert "partitions of topic 'edited'" in ottla("reassign", "apply", str(file)).errors
+    assert cluster.calls == []
+
+
 def test_status_lists_the_moves_between_disks(ottla, cluster):
     balanced(cluster)
     cluster.future_sizes[2] = {("t", 0): 250}

@@ -2,7 +2,9 @@
 
 import pytest
 
-from ottla.cli.resources import group_offsets
+from ottla.cli.resources import apply, config, group_offsets
+from ottla.client.admin import Admin
+from ottla.client.inspection.plan_basis import StalePlanError, unchanged_topics
 from ottla.record.build import build_batch
 
 RESET = ("group", "reset-offsets", "readers", "--execute")
@@ -81,3 +83,43 @@ def test_new_records_do_not_stop_a_reset(ottla, after_planning):
 def test_describe_marks_an_offset_outside_its_log(ottla, log, offset, is_marked):
     log.start_offset, ottla.kafka.committed["t", 0] = 5, offset
     assert ("Outside the log" in ottla("group", "describe", "readers").errors) == is_marked
+
+
+@pytest.fixture
+def replace_topic_during_prompt(ottla, monkeypatch):
+    """Return a function that makes a module's prompt replace topic t with a larger one."""
+
+    def patch(module):
+        monkeypatch.setattr(module, "must_ask", lambda yes: True)
+        monkeypatch.setattr(module, "confirm", lambda lines, action: ottla.kafka.create("t", 2))
+
+    return patch
+
+
+def test_a_confirmed_setting_does_not_reach_another_topic(ottla, replace_topic_during_prompt):
+    replace_topic_during_prompt(config)
+    done = ottla("config", "set", "retention.ms=1h", "--topic", "t")
+    assert "nothing is changed, because the partitions of topic 't'" in done.errors
+
+
+def test_a_confirmed_file_does_not_reach_another_topic(
+    ottla, replace_topic_during_prompt, monkeypatch
+):
+    monkeypatch.setattr(Admin, "list_reassignments", lambda admin: [])
+    monkeypatch.setattr(Admin, "list_mirrors", lambda admin: [])
+    monkeypatch.setattr(Admin, "has_goals", lambda admin: False)
+    replace_topic_during_prompt(apply)
+    file = b"topics: {t: {partitions: 3}}\n"
+    done = ottla("apply", "-", "--execute", "--allow-repartition", stdin=file)
+    assert "nothing is changed, because the partitions of topic 't'" in done.errors
+    assert len(ottla.kafka.topics["t"]) == 2
+
+
+def test_a_topic_that_appears_or_vanishes_during_a_prompt_is_noticed(ottla):
+    with Admin(ottla.kafka.bootstrap, options=ottla.kafka.options()) as admin:
+        with unchanged_topics(admin, ["t", "new"]):
+            append(ottla, 1)
+        with pytest.raises(StalePlanError, match="was created"), unchanged_topics(admin, ["new"]):
+            ottla.kafka.create("new")
+        with pytest.raises(StalePlanError, match="was deleted"), unchanged_topics(admin, ["t"]):
+            del ottla.kafka.topics["t"]
