@@ -9,6 +9,8 @@ from typing import Final
 from broker.http.site.problems import Problem
 from broker.web import topics
 from broker.web.console.page import PageDeclaration, PageRequest, Redirect, TemplateView
+from broker.web.stale_plans import refuse_stale_form
+from ottla.client.inspection.plan_basis import basis_of
 from ottla.client.model import TopicDescription
 from ottla.core.security.acls import Operation, ResourceType
 from ottla.core.text.units import setting_text, setting_value
@@ -77,9 +79,8 @@ def show(request: PageRequest) -> TemplateView:
         key=lambda entry: (entry.source != "topic", entry.name not in CREATION_FORM_SETTINGS),
     )
     may_change = user.may(Operation.ALTER_CONFIGS, ResourceType.TOPIC, topic.name)
-    return TemplateView(
-        "settings.html", {"topic": topic, "entries": entries, "may_change": may_change}
-    )
+    values = {"topic": topic, "entries": entries, "may_change": may_change}
+    return TemplateView("settings.html", {**values, "basis": basis_of([topic])})
 
 
 def change(request: PageRequest) -> Redirect:
@@ -97,14 +98,10 @@ def change(request: PageRequest) -> Redirect:
 
 
 def shown_topic(request: PageRequest) -> TopicDescription:
-    """Return the topic of a form. Raises Problem 412 if another topic has replaced it since."""
+    """Return the topic of a form. Raises Problem 409 if it differs from what the form showed."""
     topic = request.user.topic(request.path["topic"])
-    if request.form.get("topic_id", str(topic.topic_id)) != str(topic.topic_id):
-        raise Problem(
-            412,
-            f"'{topic.name}' was deleted and created again after the page was shown, so nothing "
-            "was changed; this page shows the new topic",
-        )
+    if basis := request.form.get("basis"):
+        refuse_stale_form(request.user, basis, "nothing is changed", "check the topic below")
     return topic
 
 

@@ -19,7 +19,6 @@ from broker.web.console.page import (
     link,
     parse_number,
 )
-from broker.web.stale_plans import refuse_stale_form
 from broker.web.user_request import UserRequest
 from ottla.client.inspection.activity import activity_of
 from ottla.client.inspection.plan_basis import basis_of
@@ -148,17 +147,9 @@ def _why_records_cannot_be_deleted(
     return None
 
 
-def _unchanged_topic(request: PageRequest) -> TopicDescription:
-    """Return the topic of a form. Raises Problem 409 if it differs from what the form showed."""
-    topic = request.user.topic(request.path["topic"])
-    if basis := request.form.get("basis"):
-        refuse_stale_form(request.user, basis, "nothing is changed", "check the topic below")
-    return topic
-
-
 def add_partitions(request: PageRequest) -> Redirect:
     total = parse_number(request.form.get("partitions", ""), "the number of partitions") or 0
-    topic = _unchanged_topic(request)
+    topic = topic_settings.shown_topic(request)
     if total <= len(topic.partitions):
         raise Problem(422, f"enter a new total above the current {len(topic.partitions)}")
     if "allow_repartition" not in request.form:
@@ -168,7 +159,7 @@ def add_partitions(request: PageRequest) -> Redirect:
 
 
 def delete(request: PageRequest) -> Redirect:
-    topic = _unchanged_topic(request)
+    topic = topic_settings.shown_topic(request)
     if request.form.get("confirm", "").strip() != topic.name:
         raise Problem(422, f"to delete the topic with all its records, type its name: {topic.name}")
     # Other growth is accepted, because a topic that is being written could never be deleted.
@@ -182,7 +173,7 @@ def delete(request: PageRequest) -> Redirect:
 
 def delete_shown_records(request: PageRequest) -> Redirect:
     """Delete the records below the end offsets that the page showed. Later records stay."""
-    topic = _unchanged_topic(request)
+    topic = topic_settings.shown_topic(request)
     if request.form.get("confirm", "").strip() != topic.name:
         raise Problem(422, f"to delete all records of the topic, type its name: {topic.name}")
     if reason := _why_records_cannot_be_deleted(

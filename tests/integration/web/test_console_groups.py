@@ -119,3 +119,12 @@ def test_a_group_is_not_deleted_if_its_offsets_have_changed(http, admin, topic):
 def test_the_page_marks_an_offset_outside_its_log(http, admin, topic):
     admin.delete_records({(topic, 0): 5})
     assert "Outside the log in 1 partition" in web.text_of(http.get(f"/console/group?id={topic}"))
+
+
+def test_a_setting_does_not_reach_a_topic_that_is_created_again(http, admin, topic):
+    url = f"/console/topics/{topic}/settings?edit=segment.ms"
+    form = hidden_fields(http.get(url))
+    admin.delete_topic(topic)
+    admin.create_topic(topic, 1)
+    wait_until(lambda: hidden_fields(http.get(url)).get("basis") not in (None, form["basis"]))
+    assert "created again" in web.text_of(http.post(url, data={**form, "value": "1 d"}))

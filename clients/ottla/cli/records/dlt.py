@@ -29,6 +29,7 @@ from ottla.cli.terminal.output import note, print_json, say
 from ottla.client.settings.target import find_target
 from ottla.core.errors import ErrorCode, OttlaError, ProtocolError
 from ottla.dead_letters.headers import retry_group, source_topic
+lazy from ottla.client.inspection.plan_basis import unchanged_topics
 
 if TYPE_CHECKING:
     from ottla.client.connections.leaders import TopicPartition
@@ -309,9 +310,10 @@ def purge(
         for (_, index), offsets in finished.items()
     ]
     if execute and finished:
-        if must_ask(yes):
-            confirm(lines, "Delete these finished letters for good")
         with common.admin(target) as admin:
+            if must_ask(yes):
+                with unchanged_topics(admin, [topic]):
+                    confirm(lines, "Delete these finished letters for good")
             admin.delete_records({key: offsets.stop for key, offsets in finished.items()})
     if json_output:
         partitions = [

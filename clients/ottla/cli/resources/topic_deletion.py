@@ -25,6 +25,7 @@ from ottla.cli.options.safeguards import (
 from ottla.cli.terminal.output import fail, note, print_json, print_table, say
 from ottla.core.identifiers import AUDIT_TOPIC
 from ottla.core.text.positions import time_text
+lazy from ottla.client.inspection.plan_basis import unchanged_topics
 
 if TYPE_CHECKING:
     from ottla.client.admin import Admin
@@ -108,9 +109,9 @@ def delete(
         if not execute or must_ask(yes):
             _warn_of_stopped_mirror_topics(bootstrap, names)
         if execute and must_ask(yes):
-            confirm(
-                _deletion_lines(admin, bootstrap, names, deleted), "Purge" if purge else "Delete"
-            )
+            with unchanged_topics(admin, {*names}.difference(deleted)):
+                lines = _deletion_lines(admin, bootstrap, names, deleted)
+                confirm(lines, "Purge" if purge else "Delete")
         for name in names:
             try:
                 if not execute:
@@ -301,7 +302,8 @@ def delete_records(
                 for (_, index), offsets in sorted(ranges.items())
                 if offsets
             )
-            confirm(lines, "Delete these records for good")
+            with unchanged_topics(admin, [name]):
+                confirm(lines, "Delete these records for good")
             # Delete only the offsets that were shown, and keep records that arrived during the
             # prompt.
             if deletes_all:

@@ -2,7 +2,7 @@
 
 import pytest
 
-from ottla.cli.resources import apply, config, group_offsets
+from ottla.cli.resources import apply, config, group_offsets, topic_deletion
 from ottla.client.admin import Admin
 from ottla.client.inspection.plan_basis import StalePlanError, unchanged_topics
 from ottla.record.build import build_batch
@@ -94,6 +94,15 @@ def replace_topic_during_prompt(ottla, monkeypatch):
         monkeypatch.setattr(module, "confirm", lambda lines, action: ottla.kafka.create("t", 2))
 
     return patch
+
+
+@pytest.mark.parametrize("words", ["delete t", "delete-records t --before end"])
+def test_a_confirmed_deletion_does_not_reach_another_topic(
+    ottla, replace_topic_during_prompt, words
+):
+    replace_topic_during_prompt(topic_deletion)
+    assert "nothing is changed, because" in ottla("topic", *words.split()).errors
+    assert "t" in ottla.kafka.topics
 
 
 def test_a_confirmed_setting_does_not_reach_another_topic(ottla, replace_topic_during_prompt):
