@@ -208,7 +208,7 @@ class RecordListing:
 
         Returns the result, and the query parameters that lead to the next page.
         """
-        after, before = map(self._position_from_query, ("after", "before"))
+        after, before = (self._parse(self._query.get(name, "")) for name in ("after", "before"))
         is_later_step = bool(after or before)
         unsearched_ranges = self._limit_ranges(after, before, ranges)
         seconds = SEARCH_STEP_SECONDS if is_later_step else FIRST_SEARCH_STEP_SECONDS
@@ -265,24 +265,16 @@ class RecordListing:
         return record
 
     def _limit_from_query(self, field: str) -> Position | None:
-        """Parse `from` or `until`. Raises Problem if the text can be a time as well as a cursor."""
+        """Parse `from` or `until`. A text such as 10:30 is a time of today, and never a cursor."""
         text = self._query.get(field, "").strip()
-        position = self._position_from_query(field)
-        if position and position.cursor and resembles_time_of_day(text):
-            ((index, offset),) = position.cursor.items()
-            raise Problem(
-                422,
-                f"'{text}' can be a time or an offset; write 'today {text}' for the time, or "
-                f"write {offset} and choose partition {index}",
-            )
-        return position
+        return self._parse(f"today {text}" if resembles_time_of_day(text) else text)
 
-    def _position_from_query(self, field: str) -> Position | None:
+    def _parse(self, text: str) -> Position | None:
         """Parse an offset, a time or a cursor. A time without a zone is in the query's `zone`.
 
-        Returns None if the field is empty.
+        Returns None if the text is empty.
         """
-        if not (text := self._query.get(field, "").strip()):
+        if not (text := text.strip()):
             return None
         position, name = self.reader.position(text), self._query.get("zone")
         if not (name and position.moment and position.moment.is_zone_assumed):

@@ -39,3 +39,10 @@ def test_a_list_with_a_late_record_claims_no_order_of_time(cluster, http):
     text = text_of(http.get(filled(cluster, [[2, 3, 1]]) + "/records"))
     assert "In the order found" in text
     assert "Newest first" not in text
+
+
+@pytest.mark.parametrize("time", ["10:00", "10:30", "0:30"])
+def test_a_time_of_day_in_from_means_today(cluster, http, time):
+    page = http.get(filled(cluster, [[0]]) + "/records", params={"from": time})
+    assert page.status_code == 200
+    assert f"{time.zfill(5)}:00 UTC" in text_of(page)

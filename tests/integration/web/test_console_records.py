@@ -92,7 +92,6 @@ def test_from_and_until_read_the_times_that_the_page_prints(cluster, http):
     assert all_places(http, f"{url}?from={printed}") == [(0, n) for n in range(110, 120)]
     assert all_places(http, f"{url}?from=5&until={printed}") == [(0, n) for n in range(5, 110)]
     assert all_places(http, f"{url}?until={printed}") == [(0, n) for n in reversed(range(110))]
-    assert http.get(f"{url}?from=10:30").status_code == 422
     assert "From is read as" in text_of(http.get(f"{url}?from=-2h"))
 
 
@@ -174,7 +173,7 @@ def test_a_time_of_day_is_not_read_as_a_partition_and_an_offset(cluster, http):
     url = filled(cluster, (b"a", None, ()))
     for field in ("from", "until"):
         page = http.get(f"{url}/records", params={field: "1:30"})
-        assert (page.status_code, "write 'today 1:30'" in text_of(page)) == (422, True)
+        assert (page.status_code, "01:30:00 UTC" in text_of(page)) == (200, True)
     assert places(http.get(f"{url}/records?from=0:30,1:0")) == [(1, 0)]
 
 
