@@ -1,6 +1,8 @@
 """What the tests in headless Chromium share."""
 
 FLAGS = ("gpu", "quic", "background-networking", "component-update", "sync")
+PHONE_WIDTH_MAX = 736
+"""The widest screen, in pixels, that gets the layout for phones."""
 
 
 def check_usable(page):
@@ -25,3 +27,15 @@ def check_usable(page):
             .map(one => one.outerHTML)"""
     )
     assert outside == [], outside
+    if page.viewport_size["width"] <= PHONE_WIDTH_MAX:
+        check_nothing_is_cut(page)
+
+
+def check_nothing_is_cut(page):
+    """Check that nothing scrolls sideways, and that no cell is narrower than its text."""
+    cut = page.evaluate(
+        """[...document.querySelectorAll("html, .table, tbody :is(th, td), .figures dd")]
+            .filter(one => one.scrollWidth > one.clientWidth + 1)
+            .map(one => one.innerText.slice(0, 80))"""
+    )
+    assert cut == [], cut

@@ -34,9 +34,25 @@ function applyZone() {
   document.getElementById("zone")?.replaceChildren(localTime.checked ? "local" : "UTC");
 }
 
+// On a phone, the cells of a row wrap, so console.css shows each under its column's heading.
+// A table of settings is clear without headings.
+function labelCells(page) {
+  for (const table of page.querySelectorAll(".table table:not(:has(.setting))")) {
+    const headings = [...table.tHead.rows[0].cells].map((heading) => heading.textContent.trim());
+    for (const row of table.tBodies[0].rows) {
+      let column = 0;
+      for (const cell of row.cells) {
+        if (cell.colSpan === 1 && !cell.querySelector("form")) cell.dataset.label = headings[column] ?? "";
+        column += cell.colSpan;
+      }
+    }
+  }
+}
+
 function parsePage(text) {
   const page = new DOMParser().parseFromString(text, "text/html");
   showTimes(page);
+  labelCells(page);
   return page;
 }
 
@@ -161,6 +177,7 @@ try {
   // The browser forbids storage, so the choice lasts for this page.
 }
 applyZone();
+labelCells(document);
 
 // The times of a shared link keep their zone until the user edits one.
 addEventListener("input", ({ target }) => {
