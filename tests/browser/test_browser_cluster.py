@@ -111,7 +111,7 @@ def test_a_group_is_deleted_only_with_the_offsets_that_were_shown(page, expect, 
 
 def test_hidden_topics_and_groups_are_not_shown_as_none(log_in, expect, admin):
     admin.set_offsets("payroll", {("salaries", 0): 1})
-    admin.set_offsets("mixed", {("salaries", 0): 1, ("orders", 1): 65})
+    admin.set_offsets("mixed", {("salaries", 0): 1, ORDERS: 100, ("orders", 1): 65})
     admin.create_topic("invoices", 1)
     admin.set_offsets("unseen", {("invoices", 0): 0})
     admin.create_acls(
