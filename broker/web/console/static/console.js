@@ -79,7 +79,7 @@ function isEdited(container) {
 }
 
 function refresh(page) {
-  for (const old of document.querySelectorAll("[data-live]")) {
+  for (const old of document.querySelectorAll("[data-live], #controller")) {
     // What a form applies must not change after the user has begun to confirm it.
     const form = old.closest("form");
     if (form && isEdited(form)) continue;
