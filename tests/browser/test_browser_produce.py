@@ -119,6 +119,22 @@ def test_a_renamed_header_keeps_its_whole_value(page, expect, cluster):
     assert stored_records(page, topic)[1] == (None, b"paid", tuple(("new", v) for v in values))
 
 
+def test_an_edited_letter_about_an_earlier_topic_asks_before_it_replaces_a_value(
+    page, expect, cluster
+):
+    with Admin(cluster.bootstrap) as admin:
+        admin.create_topic("rates", 1, configs={"cleanup.policy": "compact"})
+        admin.create_topic("rates.dlt", 1)
+    origin = {"topic": "rates", "partition": 0, "offset": 7, "timestamp_ms": 1_000}
+    headers = dead_letter_headers([], ValueError("no number"), group="billing", **origin)
+    with Producer(cluster.bootstrap) as producer:
+        producer.send("rates.dlt", b"one", b"tea", headers=headers)
+        producer.send("rates", b"2", b"tea")
+    page.goto("/console/topics/rates/produce?copy=0:0&letter=rates.dlt")
+    page.get_by_role("button", name="Produce").click()
+    expect(page.get_by_role("alert")).to_contain_text("has a newer value")
+
+
 def test_an_edited_letter_replaces_a_newer_value_only_after_a_question(page, expect, cluster):
     with Admin(cluster.bootstrap) as admin:
         admin.create_topic("prices", 1, configs={"cleanup.policy": "compact"})

@@ -247,7 +247,10 @@ def _check_not_superseded(
             # The key already has the edited value if this form was sent before.
             values = original.record.value, record.value
             try:
-                if not all(newest.is_superseded(place, key, value, offset) for value in values):
+                if not all(
+                    newest.is_superseded(place, key, value, offset, failure.timestamp_ms)
+                    for value in values
+                ):
                     continue
                 reason = "the letter's key has a newer value, or is deleted"
                 if compacted is None:

@@ -574,9 +574,10 @@ class _Planner:
             return None
         topic = record.destination[0]
         reason = f"its key has a newer value in the compacted topic '{topic}', or is deleted"
+        timestamp_ms = read_failure(letter.headers).timestamp_ms
         try:
             if not self.newest_values.is_superseded(
-                record.destination, record.key, record.value, record.offset
+                record.destination, record.key, record.value, record.offset, timestamp_ms
             ):
                 return None
             if self._selection.skip_superseded and self._cleanup_policy(topic) is not None:

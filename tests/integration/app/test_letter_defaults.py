@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import copy
 import itertools
 from collections.abc import Iterator
 from functools import partial
@@ -235,6 +236,42 @@ def test_a_superseded_letter_waits_and_does_not_stop_the_others(table, newer):
     assert "No partition" in table.ottla(f"dlt purge {table.dead}").text
     table.retry("--include-superseded")
     assert (table.values()[-1], table.waiting()) == (b"10", 0)
+
+
+@pytest.mark.parametrize(("offset", "other_count"), [(0, 0), (1, 0), (5, 0), (1, 2)])
+def test_a_letter_does_not_replace_a_value_in_a_topic_that_was_created_again(
+    table, offset, other_count
+):
+    earlier_topic = Ledger(table.bootstrap)
+    earlier_topic.write(b"10")
+    table.write(b"12")
+    table.write(*[b"other"] * other_count, key=b"another")
+    table.fail(offset, record=earlier_topic.records()[0])
+    assert table.retry("--json", 1).json["held_back"] == 1
+
+
+def test_an_original_does_not_supersede_a_letter_that_encodes_its_value_differently(table):
+    table.write(b'{"a": 1}')
+    table.fail(0, record=copy.replace(table.records()[0], value=b'{"a":1}'))
+    assert "Sent 1 record." in table.retry().lines
+
+
+def test_a_purge_spares_a_topic_that_was_created_again_after_the_plan(ledger, monkeypatch):
+    ledger.write(b"a", b"b")
+    ledger.fail(0)
+    ledger.retry()
+    finished = Reader.finished
+
+    def plan_and_replace_topic(*arguments):
+        plan = finished(*arguments)
+        ledger.ottla(f"topic delete {ledger.dead} --yes")
+        ledger.ottla(f"topic create {ledger.dead} --partitions 2")
+        ledger.fail(1)
+        return plan
+
+    monkeypatch.setattr(Reader, "finished", plan_and_replace_topic)
+    assert "created again" in ledger.ottla(f"dlt purge {ledger.dead}", 1).errors
+    assert ledger.values(ledger.dead) == [b"b"]
 
 
 def test_a_superseded_letter_can_be_skipped(table):

@@ -303,17 +303,17 @@ def purge(
 
     execute = is_executed(dry_run, execute, by_default=True)
     target = find_target(bootstrap)
-    with Reader(target.bootstrap, common.client_options(security=target.security)) as reader:
-        finished = reader.finished(topic, partition)
-    lines = [
-        f"offsets {offsets.start} to {offsets.stop - 1} of {topic}-{index}"
-        for (_, index), offsets in finished.items()
-    ]
-    if execute and finished:
-        with common.admin(target) as admin:
-            if must_ask(yes):
-                with unchanged_topics(admin, [topic]):
-                    confirm(lines, "Delete these finished letters for good")
+    options = common.client_options(security=target.security)
+    with common.admin(target) as admin:
+        with unchanged_topics(admin, [topic]), Reader(target.bootstrap, options) as reader:
+            finished = reader.finished(topic, partition)
+            lines = [
+                f"offsets {offsets.start} to {offsets.stop - 1} of {topic}-{index}"
+                for (_, index), offsets in finished.items()
+            ]
+            if execute and finished and must_ask(yes):
+                confirm(lines, "Delete these finished letters for good")
+        if execute and finished:
             admin.delete_records({key: offsets.stop for key, offsets in finished.items()})
     if json_output:
         partitions = [
