@@ -29,7 +29,7 @@ from ottla.client import configs
 from ottla.client.configs import ConfigChange, ConfigResource
 from ottla.client.connections.cluster import Change, ClientContext, Cluster, describe_topic
 from ottla.client.consuming.offsets import TopicPartition, list_offsets
-from ottla.client.errors import check_code, protocol_error
+from ottla.client.errors import check_code, mention_earlier_attempt, protocol_error
 from ottla.client.model import (
     BrokerDescription,
     ClusterDescription,
@@ -319,6 +319,8 @@ class Admin(ClientContext):
 
         failure = self._cluster.retry("deleting topics", attempt)
         if failure is not None:
+            if deletion.attempt_count > 1:
+                mention_earlier_attempt(failure)
             raise failure
 
     def list_deleted_topics(self) -> list[UndeletableTopic]:

@@ -138,6 +138,12 @@ def _names_subject(message: str, subject: str) -> bool:
     return subject in message or bool(re.search(pattern, message.replace("'", ""), re.IGNORECASE))
 
 
+def mention_earlier_attempt(error: ProtocolError) -> None:
+    """Add to an error's message that an unconfirmed attempt may be the cause of the error."""
+    hint = "an earlier attempt was not confirmed, and may have made the change"
+    error.message = f"{sentence(error).removesuffix('.')}; {hint}"
+
+
 def check_code(code: int, subject: str, message: str | None = None) -> None:
     """Raise `protocol_error` unless `code` is 0."""
     if code:

@@ -32,6 +32,7 @@ from ottla.client.errors import (
     DeadlineError,
     NoClusterError,
     UnconfirmedError,
+    mention_earlier_attempt,
     protocol_error,
     sentence,
 )
@@ -524,7 +525,8 @@ class Cluster(ClientContext):
 
         If an attempt has sent a change, DeadlineError says that the outcome is unknown. Even a
         retriable error code does not prove a failure: a controller or a coordinator may return it
-        for a change that its successor commits.
+        for a change that its successor commits. A later attempt's ProtocolError therefore mentions
+        the earlier attempt, which may have caused it.
         """
         if timeout_ms is None:
             timeout_ms = self.options.timeout_ms
@@ -533,10 +535,13 @@ class Cluster(ClientContext):
         backoff = Backoff(BACKOFF_MS_MIN, BACKOFF_MS_MAX)
         earlier_changes = self._changes_sent
         while True:
+            has_unconfirmed_change = self._changes_sent > earlier_changes
             try:
                 return attempt()
             except OttlaError as error:
                 if not self.may_retry(error):
+                    if has_unconfirmed_change and isinstance(error, ProtocolError):
+                        mention_earlier_attempt(error)
                     raise
                 # `sentence` returns the error's text without its error code.
                 reason = sentence(error)
@@ -632,11 +637,13 @@ class Change:
         self._cluster = cluster
         self._done_code = done_code
         self._is_response_lost = False
+        self.attempt_count = 0
 
     def ask[Response: Message](
         self, key: ApiKey, request: Message, response: type[Response]
     ) -> Response:
         """Send the request once."""
+        self.attempt_count += 1
         try:
             return self._cluster.ask(key, request, response)
         except ConnectionLostError:

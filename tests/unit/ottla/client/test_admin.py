@@ -239,3 +239,19 @@ def test_a_change_that_was_never_sent_is_reported_as_failed(kafka: FakeKafka) ->
         kafka.lose_answers[ApiKey.FIND_COORDINATOR] = 1_000
         with pytest.raises(DeadlineError, match="did not succeed"):
             admin.delete_groups(["readers"])
+
+
+@pytest.mark.parametrize("is_repeated", [False, True])
+def test_a_refusal_mentions_an_unconfirmed_earlier_attempt(
+    kafka: FakeKafka, is_repeated: bool
+) -> None:
+    kafka.create("t", 1)
+    for key in ApiKey.CREATE_TOPICS, ApiKey.DELETE_TOPICS:
+        kafka.errors[key].extend([ErrorCode.REQUEST_TIMED_OUT] * is_repeated)
+    with Admin(kafka.bootstrap, options=kafka.options()) as admin:
+        with pytest.raises(ProtocolError, match="already exists") as creation:
+            admin.create_topic("t")
+        with pytest.raises(ProtocolError, match="UNKNOWN_TOPIC") as deletion:
+            admin.delete_topic("gone")
+    for refusal in creation, deletion:
+        assert ("may have made the change" in str(refusal.value)) == is_repeated
