@@ -10,7 +10,7 @@ The command line uses the same client, so both have the same retries and error m
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from typing import Final
 
 from broker.http.site.messages import PLACEHOLDER_BOOTSTRAP_ADDRESS, Forward
@@ -64,8 +64,6 @@ class _Transport:
         self._network = network
         self._address = address
         self.pending: deque[int] = deque()
-        self.on_refused: Callable[[], None] = lambda: None
-        """Called if the node refuses a request, which then has no Kafka response."""
 
     def send(self, frame: bytes | bytearray, timeout_ms: int) -> None:
         call = Forward(self._address, bytes(memoryview(frame)[4:]))
@@ -79,7 +77,6 @@ class _Transport:
         except Problem as problem:
             if problem.code == ErrorCode.NETWORK_EXCEPTION.name:
                 raise OSError(0, problem.detail) from None
-            self.on_refused()
             raise
         return frame
 
@@ -99,16 +96,6 @@ class LocalBrokerFirstCluster(Cluster):
 
     def __init__(self, options: ClientOptions) -> None:
         super().__init__(PLACEHOLDER_BOOTSTRAP_ADDRESS, options)
-
-    def open(self, address: Address, timeout_ms: int | None = None) -> Connection:
-        """Open a connection that closes if the node refuses one of its requests.
-
-        Otherwise it would match the next response to the refused request.
-        """
-        connection = super().open(address, timeout_ms)
-        if isinstance(connection.transport, _Transport):
-            connection.transport.on_refused = connection.close
-        return connection
 
     def control(self) -> Connection:
         """Return the connection for requests that any broker can serve."""

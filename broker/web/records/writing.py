@@ -16,7 +16,7 @@ from broker.http.site.problems import Problem, problem_from_exception
 from broker.web.user_request import UserRequest
 from ottla.client.connections.cluster import Cluster
 from ottla.client.connections.leaders import partition_subject
-from ottla.client.errors import DeadlineError, protocol_error
+from ottla.client.errors import DeadlineError, protocol_error, sentence
 from ottla.client.model import TopicDescription
 from ottla.core.errors import ErrorCode, OttlaError, ProtocolError
 from ottla.core.hashing import partition_for_key
@@ -372,6 +372,9 @@ def _to_problem(error: OttlaError, stored: int, total: int, *, is_in_doubt: bool
         code = (
             cause.code if isinstance(cause, ProtocolError) else ErrorCode.REQUEST_TIMED_OUT
         ).name
+        if is_in_doubt and cause is not None:
+            # The deadline's own text says that the write did not succeed.
+            detail = f"no confirmation within {DELIVERY_MS_MAX / 1000:g} s: {sentence(cause)}"
     if stored:
         detail += f" ({stored} of the {total} records are stored)"
     problem = Problem(problem.status, detail, code, problem.headers)

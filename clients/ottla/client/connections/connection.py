@@ -300,7 +300,8 @@ class Connection:
             )
         except OSError as error:
             raise self._close_with_error(error, timeout_ms) from error
-        except DecodeError:
+        except Exception:
+            # Otherwise the next response would be matched to this request.
             self.close()
             raise
         if header.correlation_id != pending.correlation_id:
