@@ -603,7 +603,8 @@ def give_up(
         ]
         lines = [f"{loss.topic}-{loss.partition} may lose {loss.records}." for loss in losses]
         if execute and must_ask(yes):
-            confirm(lines, f"Give up these records of broker {broker_id}")
+            with unchanged_topics(admin, {loss.topic for loss in losses}):
+                confirm(lines, f"Give up these records of broker {broker_id}")
         partitions = [(loss.topic, loss.partition) for loss in losses]
         admin.give_up_replicas(broker_id, partitions, validate_only=not execute)
         hosted_partitions = set(admin.broker_holdings(broker_id).partitions)

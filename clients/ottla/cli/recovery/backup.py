@@ -35,6 +35,7 @@ from ottla.cli.terminal.progress import bytes_progress
 from ottla.cli.terminal.status_view import spinner
 from ottla.core.text.units import bytes_text
 from ottla.protocol.calls.backup import BackupStatus, RestorePoint
+lazy from ottla.client.inspection.plan_basis import StalePlanError, unchanged_topics
 
 app = typer.Typer(
     no_args_is_help=True, help="Show and check the backup, and keep or forget restore points."
@@ -168,6 +169,9 @@ def forget(
         subject = f"the restore point '{name}' of {moment(point.timestamp_ms)}"
         if executed and must_ask(yes):
             confirm([f"Records that only {subject} has are deleted when it expires."], "Forget it")
+            current = admin.forget_restore_point(name, validate_only=True)
+            if current.timestamp_ms != point.timestamp_ms:
+                raise StalePlanError(f"another restore point has the name '{name}' by now")
         if executed:
             admin.forget_restore_point(name)
     if json_output:
@@ -356,7 +360,8 @@ def release(
         expired = {name: expiry_by_topic.get(name) for name in names}
         lines = [f"{name}: {expiry_text(expiry)}." for name, expiry in expired.items()]
         if executed and must_ask(yes):
-            confirm(lines, "Release")
+            with unchanged_topics(admin, names):
+                confirm(lines, "Release")
         elif not json_output:
             for line in lines:
                 say(line)

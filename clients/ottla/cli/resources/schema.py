@@ -39,6 +39,7 @@ from ottla.cli.terminal.output import (
 )
 from ottla.client.settings.target import find_target
 from ottla.schemas.readable import KIND_NAMES, readable
+lazy from ottla.client.inspection.plan_basis import StalePlanError
 
 if TYPE_CHECKING:
     from ottla.schemas.client import RegistryClient
@@ -390,13 +391,15 @@ def delete(
             f"{quote(subject, safe=':')}"
         )
     path = ("subjects", subject, *(("versions", version) if version else ()))
-    if version:
-        client.call("GET", *path, deleted=permanent)
-    versions = [version] if version else client.call("GET", *path, "versions", deleted=permanent)
+    plan_path = path if version else (*path, "versions")
+    planned = client.call("GET", *plan_path, deleted=permanent)
+    versions = [version] if version else planned
     label = f"version{'s' * (len(versions) > 1)} {', '.join(map(str, versions))} of {subject}"
     if executed:
         if permanent and must_ask(yes):
             confirm([f"Records that use {label} cannot be decoded afterwards."], "Delete")
+            if client.call("GET", *plan_path, deleted=permanent) != planned:
+                raise StalePlanError(f"the versions of subject {subject!r} have changed")
         try:
             # A registry requires this soft deletion before a permanent one.
             client.call("DELETE", *path)

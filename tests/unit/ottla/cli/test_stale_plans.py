@@ -1,10 +1,16 @@
 """A command changes nothing if the cluster changes after the command has made its plan."""
 
+from types import SimpleNamespace
+
 import pytest
 
-from ottla.cli.resources import apply, config, group_offsets, topic_deletion
+from ottla.cli.moves import goals, reassign
+from ottla.cli.recovery import backup
+from ottla.cli.resources import apply, config, group_offsets, schema, topic_deletion
 from ottla.client.admin import Admin
 from ottla.client.inspection.plan_basis import StalePlanError, unchanged_topics
+from ottla.protocol.calls.backup import RestorePoint
+from ottla.protocol.calls.moves import Loss
 from ottla.record.build import build_batch
 
 RESET = ("group", "reset-offsets", "readers", "--execute")
@@ -122,6 +128,48 @@ def test_a_confirmed_file_does_not_reach_another_topic(
     done = ottla("apply", "-", "--execute", "--allow-repartition", stdin=file)
     assert "nothing is changed, because the partitions of topic 't'" in done.errors
     assert len(ottla.kafka.topics["t"]) == 2
+
+
+def test_confirmed_losses_do_not_reach_another_topic(
+    ottla, replace_topic_during_prompt, monkeypatch
+):
+    monkeypatch.setattr(goals, "require_goal_support", lambda admin: None)
+    monkeypatch.setattr(Admin, "move_losses", lambda *_: [Loss("t", 0, "offsets 5 to 7")])
+    replace_topic_during_prompt(reassign)
+    assert "nothing is changed, because" in ottla("reassign", "give-up", "3", "--execute").errors
+
+
+def test_a_confirmed_release_does_not_reach_another_topic(
+    ottla, replace_topic_during_prompt, monkeypatch
+):
+    monkeypatch.setattr(Admin, "release_restores", lambda *_, **__: ["t"])
+    monkeypatch.setattr(Admin, "restore_progress", lambda admin: [])
+    replace_topic_during_prompt(backup)
+    assert "nothing is changed, because" in ottla("backup", "release").errors
+
+
+def test_a_restore_point_that_takes_the_name_during_the_prompt_is_not_forgotten(ottla, monkeypatch):
+    points = [RestorePoint(cluster_id="c", generation=1, timestamp_ms=1_000, name="kept")]
+    newer = RestorePoint(cluster_id="c", generation=2, timestamp_ms=2_000, name="kept")
+    monkeypatch.setattr(Admin, "forget_restore_point", lambda *_, **__: points[-1])
+    monkeypatch.setattr(backup, "must_ask", lambda yes: True)
+    monkeypatch.setattr(backup, "confirm", lambda lines, action: points.append(newer))
+    assert "nothing is changed, because" in ottla("backup", "forget", "kept").errors
+
+
+def test_a_schema_that_is_registered_during_the_prompt_is_not_deleted(ottla, monkeypatch):
+    versions, methods = [1], set()
+
+    def call(method, *path, **query):
+        methods.add(method)
+        return [*versions]
+
+    registry = SimpleNamespace(alias_target=lambda subject: None, call=call)
+    monkeypatch.setattr(schema, "registry_of", lambda *_: registry)
+    monkeypatch.setattr(schema, "must_ask", lambda yes: True)
+    monkeypatch.setattr(schema, "confirm", lambda lines, action: versions.append(2))
+    assert "nothing is changed, because" in ottla("schema", "delete", "s", "--permanent").errors
+    assert methods == {"GET"}
 
 
 def test_a_topic_that_appears_or_vanishes_during_a_prompt_is_noticed(ottla):
