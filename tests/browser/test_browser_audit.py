@@ -70,7 +70,7 @@ def test_the_words_on_the_screen_find_an_entry(page, expect, admin):
         admin.set_offsets(group, {("orders", 0): 0})
     wait_until(lambda: search(page, "shipping"))
     (sentence,) = search(page, "group billing")
-    assert sentence.endswith("the offsets of group billing: orders partition 0 to 0.")
+    assert sentence.endswith("the offsets of group billing: orders partition 0 from none to 0.")
     assert search(page, sentence) == [sentence]
     expect(page.locator("td pre")).to_be_hidden()
     page.get_by_text(sentence).click()
@@ -166,7 +166,9 @@ def test_quotas_are_not_rounded(page, expect, admin):
 def test_an_unfinished_search_says_so_and_can_be_continued(page, expect, cluster, admin):
     admin.create_topic("ancient", 1)
     admin.delete_topic("ancient")
-    wait_until(lambda: search(page, "deleted topic"))
+    wait_until(lambda: search(page, "deleted topic ancient"))
+    expected = search(page, "deleted")
+    assert expected[0] == f"User:{cluster.security.user} deleted topic ancient."
     line = json.dumps({"api": "HTTP", "result": "allowed", "mechanism": "OIDC"})
     settings = {"queue.buffering.max.messages": LONG_LOG_ENTRIES}
     producer = confluent_kafka.Producer({**cluster.client_config, **settings})
@@ -183,5 +185,5 @@ def test_an_unfinished_search_says_so_and_can_be_continued(page, expect, cluster
         with page.expect_navigation():
             onward.click()
         found += page.locator("main td summary").all_inner_texts()
-    assert found == [f"User:{cluster.security.user} deleted topic ancient."]
+    assert found == expected
     expect(page.get_by_role("main")).not_to_contain_text("not finished")

@@ -208,7 +208,7 @@ def test_a_restricted_user_is_offered_only_permitted_pages(page, expect, admin, 
     right = (PatternType.LITERAL, name, "User:guest", "*", Operation.READ, AclPermission.ALLOW)
     admin.create_acls([Acl(ResourceType.TOPIC, *right)])
     links = page.get_by_role("navigation", name="Sections").get_by_role("link")
-    expect(links).to_have_count(13)
+    expect(links).to_have_count(14)
     press(page, "Log out")
     log_in(page, "guest", "a password")
     assert page.goto("/console/users").status == 403
