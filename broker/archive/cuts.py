@@ -61,10 +61,6 @@ class LeaderOffsets(NamedTuple):
     high_watermark: int
     size: int
     """The size of the log in bytes if it is compacted, and otherwise 0."""
-    lost_below_offset: int = 0
-    """The segments below this offset were removed from the disk without a deletion. Only leaders up
-    to release 0.4.0 report this offset.
-    """
     unexplained_missing_offset_count: int = 0
     """How many offsets directly below `start_offset` the leader lacks although it has no record of
     deleting them.
@@ -202,7 +198,6 @@ class ConsistentCutReader:
                         start_offset,
                         high_watermark,
                         size,
-                        lost_below_offset=offsets.lost_below_offsets.get(number, 0),
                         unexplained_missing_offset_count=start_offset - deleted_below,
                     )
                     if position.high_watermark >= 0:

@@ -24,7 +24,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n broker/generated/archiving.proto\x12\x12ottla.archiving.v1\"\xf1\x02\n\x07Request\x12(\n\x04hold\x18\x01 \x01(\x0b\x32\x18.ottla.archiving.v1.HoldH\x00\x12.\n\x07release\x18\x02 \x01(\x0b\x32\x1b.ottla.archiving.v1.ReleaseH\x00\x12\x37\n\x0cread_offsets\x18\x03 \x01(\x0b\x32\x1f.ottla.archiving.v1.ReadOffsetsH\x00\x12,\n\x06upload\x18\x04 \x01(\x0b\x32\x1a.ottla.archiving.v1.UploadH\x00\x12\x0f\n\x05\x66lush\x18\x05 \x01(\x08H\x00\x12\x0f\n\x05hurry\x18\x15 \x01(\x08H\x00\x12:\n\trestoring\x18\x14 \x01(\x0b\x32%.ottla.archiving.v1.RestoringQuestionH\x00\x12<\n\nunfinished\x18\x1e \x01(\x0b\x32&.ottla.archiving.v1.UnfinishedQuestionH\x00\x42\t\n\x07request\"\x15\n\x04Hold\x12\r\n\x05token\x18\x01 \x01(\x03\"\x18\n\x07Release\x12\r\n\x05token\x18\x01 \x01(\x03\"~\n\x04Held\x12\x41\n\rleader_epochs\x18\x01 \x03(\x0b\x32*.ottla.archiving.v1.Held.LeaderEpochsEntry\x1a\x33\n\x11LeaderEpochsEntry\x12\x0b\n\x03key\x18\x01 \x01(\x05\x12\r\n\x05value\x18\x02 \x01(\x05:\x02\x38\x01\"K\n\x0fTopicPartitions\x12\x10\n\x08topic_id\x18\x01 \x01(\x0c\x12\x0f\n\x07indexes\x18\x02 \x03(\x05\x12\x15\n\rleader_epochs\x18\x03 \x03(\x05\"B\n\x0bReadOffsets\x12\x33\n\x06topics\x18\x01 \x03(\x0b\x32#.ottla.archiving.v1.TopicPartitions\"\xdf\x02\n\x07Offsets\x12\x17\n\x0fhigh_watermarks\x18\x01 \x03(\x03\x12\x19\n\x11log_start_offsets\x18\x02 \x03(\x03\x12\r\n\x05sizes\x18\x03 \x03(\x03\x12M\n\x12lost_below_offsets\x18\x04 \x03(\x0b\x32\x31.ottla.archiving.v1.Offsets.LostBelowOffsetsEntry\x12O\n\x13local_start_offsets\x18\x05 \x03(\x0b\x32\x32.ottla.archiving.v1.Offsets.LocalStartOffsetsEntry\x1a\x37\n\x15LostBelowOffsetsEntry\x12\x0b\n\x03key\x18\x01 \x01(\x05\x12\r\n\x05value\x18\x02 \x01(\x03:\x02\x38\x01\x1a\x38\n\x16LocalStartOffsetsEntry\x12\x0b\n\x03key\x18\x01 \x01(\x05\x12\r\n\x05value\x18\x02 \x01(\x03:\x02\x38\x01\"q\n\x06Upload\x12\x12\n\ngeneration\x18\x01 \x01(\x03\x12\x17\n\x0f\x64uration_ms_max\x18\x02 \x01(\x05\x12)\n\x06ranges\x18\x03 \x03(\x0b\x32\x19.ottla.archiving.v1.Range\x12\x0f\n\x07slow_ms\x18\x04 \x01(\x05\"\xff\x01\n\x05Range\x12\x10\n\x08topic_id\x18\x01 \x01(\x0c\x12\r\n\x05index\x18\x02 \x01(\x05\x12\x14\n\x0cleader_epoch\x18\t \x01(\x05\x12\x13\n\x0b\x66rom_offset\x18\x03 \x01(\x03\x12\x11\n\tto_offset\x18\x04 \x01(\x03\x12\x17\n\x0f\x61rchived_offset\x18\x05 \x01(\x03\x12\"\n\x15\x61rchived_leader_epoch\x18\x06 \x01(\x05H\x00\x88\x01\x01\x12\x19\n\x11open_transactions\x18\x07 \x01(\x0c\x12\x10\n\x08is_whole\x18\x08 \x01(\x08\x12\x13\n\x0blast_extent\x18\n \x01(\x0c\x42\x18\n\x16_archived_leader_epoch\"<\n\x08Uploaded\x12\x30\n\x07results\x18\x01 \x03(\x0b\x32\x1f.ottla.archiving.v1.RangeResult\"a\n\x0bRangeResult\x12\x11\n\tpartition\x18\x01 \x01(\x0c\x12\r\n\x05\x65rror\x18\x02 \x01(\t\x12\x1c\n\x0f\x64iverged_offset\x18\x03 \x01(\x03H\x00\x88\x01\x01\x42\x12\n\x10_diverged_offset\"^\n\x12UnfinishedQuestion\x12\r\n\x05topic\x18\x01 \x01(\t\x12\r\n\x05index\x18\x02 \x01(\x05\x12\x14\n\x0cproducer_ids\x18\x03 \x03(\x03\x12\x14\n\x0ctimestamp_ms\x18\x04 \x01(\x03\"\"\n\nUnfinished\x12\x14\n\x0cproducer_ids\x18\x01 \x03(\x03\"T\n\x11RestoringQuestion\x12\x11\n\ttopic_ids\x18\x01 \x03(\x0c\x12\x13\n\x0b\x61sks_groups\x18\x02 \x01(\x08\x12\x17\n\x0frestored_topics\x18\x03 \x03(\t\"1\n\tRestoring\x12\x11\n\ttopic_ids\x18\x01 \x03(\x0c\x12\x11\n\tgroup_ids\x18\x02 \x03(\tb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n broker/generated/archiving.proto\x12\x12ottla.archiving.v1\"\xf1\x02\n\x07Request\x12(\n\x04hold\x18\x01 \x01(\x0b\x32\x18.ottla.archiving.v1.HoldH\x00\x12.\n\x07release\x18\x02 \x01(\x0b\x32\x1b.ottla.archiving.v1.ReleaseH\x00\x12\x37\n\x0cread_offsets\x18\x03 \x01(\x0b\x32\x1f.ottla.archiving.v1.ReadOffsetsH\x00\x12,\n\x06upload\x18\x04 \x01(\x0b\x32\x1a.ottla.archiving.v1.UploadH\x00\x12\x0f\n\x05\x66lush\x18\x05 \x01(\x08H\x00\x12\x0f\n\x05hurry\x18\x15 \x01(\x08H\x00\x12:\n\trestoring\x18\x14 \x01(\x0b\x32%.ottla.archiving.v1.RestoringQuestionH\x00\x12<\n\nunfinished\x18\x1e \x01(\x0b\x32&.ottla.archiving.v1.UnfinishedQuestionH\x00\x42\t\n\x07request\"\x15\n\x04Hold\x12\r\n\x05token\x18\x01 \x01(\x03\"\x18\n\x07Release\x12\r\n\x05token\x18\x01 \x01(\x03\"~\n\x04Held\x12\x41\n\rleader_epochs\x18\x01 \x03(\x0b\x32*.ottla.archiving.v1.Held.LeaderEpochsEntry\x1a\x33\n\x11LeaderEpochsEntry\x12\x0b\n\x03key\x18\x01 \x01(\x05\x12\r\n\x05value\x18\x02 \x01(\x05:\x02\x38\x01\"K\n\x0fTopicPartitions\x12\x10\n\x08topic_id\x18\x01 \x01(\x0c\x12\x0f\n\x07indexes\x18\x02 \x03(\x05\x12\x15\n\rleader_epochs\x18\x03 \x03(\x05\"B\n\x0bReadOffsets\x12\x33\n\x06topics\x18\x01 \x03(\x0b\x32#.ottla.archiving.v1.TopicPartitions\"\xdd\x01\n\x07Offsets\x12\x17\n\x0fhigh_watermarks\x18\x01 \x03(\x03\x12\x19\n\x11log_start_offsets\x18\x02 \x03(\x03\x12\r\n\x05sizes\x18\x03 \x03(\x03\x12O\n\x13local_start_offsets\x18\x05 \x03(\x0b\x32\x32.ottla.archiving.v1.Offsets.LocalStartOffsetsEntry\x1a\x38\n\x16LocalStartOffsetsEntry\x12\x0b\n\x03key\x18\x01 \x01(\x05\x12\r\n\x05value\x18\x02 \x01(\x03:\x02\x38\x01J\x04\x08\x04\x10\x05\"q\n\x06Upload\x12\x12\n\ngeneration\x18\x01 \x01(\x03\x12\x17\n\x0f\x64uration_ms_max\x18\x02 \x01(\x05\x12)\n\x06ranges\x18\x03 \x03(\x0b\x32\x19.ottla.archiving.v1.Range\x12\x0f\n\x07slow_ms\x18\x04 \x01(\x05\"\xff\x01\n\x05Range\x12\x10\n\x08topic_id\x18\x01 \x01(\x0c\x12\r\n\x05index\x18\x02 \x01(\x05\x12\x14\n\x0cleader_epoch\x18\t \x01(\x05\x12\x13\n\x0b\x66rom_offset\x18\x03 \x01(\x03\x12\x11\n\tto_offset\x18\x04 \x01(\x03\x12\x17\n\x0f\x61rchived_offset\x18\x05 \x01(\x03\x12\"\n\x15\x61rchived_leader_epoch\x18\x06 \x01(\x05H\x00\x88\x01\x01\x12\x19\n\x11open_transactions\x18\x07 \x01(\x0c\x12\x10\n\x08is_whole\x18\x08 \x01(\x08\x12\x13\n\x0blast_extent\x18\n \x01(\x0c\x42\x18\n\x16_archived_leader_epoch\"<\n\x08Uploaded\x12\x30\n\x07results\x18\x01 \x03(\x0b\x32\x1f.ottla.archiving.v1.RangeResult\"a\n\x0bRangeResult\x12\x11\n\tpartition\x18\x01 \x01(\x0c\x12\r\n\x05\x65rror\x18\x02 \x01(\t\x12\x1c\n\x0f\x64iverged_offset\x18\x03 \x01(\x03H\x00\x88\x01\x01\x42\x12\n\x10_diverged_offset\"^\n\x12UnfinishedQuestion\x12\r\n\x05topic\x18\x01 \x01(\t\x12\r\n\x05index\x18\x02 \x01(\x05\x12\x14\n\x0cproducer_ids\x18\x03 \x03(\x03\x12\x14\n\x0ctimestamp_ms\x18\x04 \x01(\x03\"\"\n\nUnfinished\x12\x14\n\x0cproducer_ids\x18\x01 \x03(\x03\"T\n\x11RestoringQuestion\x12\x11\n\ttopic_ids\x18\x01 \x03(\x0c\x12\x13\n\x0b\x61sks_groups\x18\x02 \x01(\x08\x12\x17\n\x0frestored_topics\x18\x03 \x03(\t\"1\n\tRestoring\x12\x11\n\ttopic_ids\x18\x01 \x03(\x0c\x12\x11\n\tgroup_ids\x18\x02 \x03(\tb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -33,8 +33,6 @@ if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_HELD_LEADEREPOCHSENTRY']._loaded_options = None
   _globals['_HELD_LEADEREPOCHSENTRY']._serialized_options = b'8\001'
-  _globals['_OFFSETS_LOSTBELOWOFFSETSENTRY']._loaded_options = None
-  _globals['_OFFSETS_LOSTBELOWOFFSETSENTRY']._serialized_options = b'8\001'
   _globals['_OFFSETS_LOCALSTARTOFFSETSENTRY']._loaded_options = None
   _globals['_OFFSETS_LOCALSTARTOFFSETSENTRY']._serialized_options = b'8\001'
   _globals['_REQUEST']._serialized_start=57
@@ -52,25 +50,23 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_READOFFSETS']._serialized_start=682
   _globals['_READOFFSETS']._serialized_end=748
   _globals['_OFFSETS']._serialized_start=751
-  _globals['_OFFSETS']._serialized_end=1102
-  _globals['_OFFSETS_LOSTBELOWOFFSETSENTRY']._serialized_start=989
-  _globals['_OFFSETS_LOSTBELOWOFFSETSENTRY']._serialized_end=1044
-  _globals['_OFFSETS_LOCALSTARTOFFSETSENTRY']._serialized_start=1046
-  _globals['_OFFSETS_LOCALSTARTOFFSETSENTRY']._serialized_end=1102
-  _globals['_UPLOAD']._serialized_start=1104
-  _globals['_UPLOAD']._serialized_end=1217
-  _globals['_RANGE']._serialized_start=1220
-  _globals['_RANGE']._serialized_end=1475
-  _globals['_UPLOADED']._serialized_start=1477
-  _globals['_UPLOADED']._serialized_end=1537
-  _globals['_RANGERESULT']._serialized_start=1539
-  _globals['_RANGERESULT']._serialized_end=1636
-  _globals['_UNFINISHEDQUESTION']._serialized_start=1638
-  _globals['_UNFINISHEDQUESTION']._serialized_end=1732
-  _globals['_UNFINISHED']._serialized_start=1734
-  _globals['_UNFINISHED']._serialized_end=1768
-  _globals['_RESTORINGQUESTION']._serialized_start=1770
-  _globals['_RESTORINGQUESTION']._serialized_end=1854
-  _globals['_RESTORING']._serialized_start=1856
-  _globals['_RESTORING']._serialized_end=1905
+  _globals['_OFFSETS']._serialized_end=972
+  _globals['_OFFSETS_LOCALSTARTOFFSETSENTRY']._serialized_start=910
+  _globals['_OFFSETS_LOCALSTARTOFFSETSENTRY']._serialized_end=966
+  _globals['_UPLOAD']._serialized_start=974
+  _globals['_UPLOAD']._serialized_end=1087
+  _globals['_RANGE']._serialized_start=1090
+  _globals['_RANGE']._serialized_end=1345
+  _globals['_UPLOADED']._serialized_start=1347
+  _globals['_UPLOADED']._serialized_end=1407
+  _globals['_RANGERESULT']._serialized_start=1409
+  _globals['_RANGERESULT']._serialized_end=1506
+  _globals['_UNFINISHEDQUESTION']._serialized_start=1508
+  _globals['_UNFINISHEDQUESTION']._serialized_end=1602
+  _globals['_UNFINISHED']._serialized_start=1604
+  _globals['_UNFINISHED']._serialized_end=1638
+  _globals['_RESTORINGQUESTION']._serialized_start=1640
+  _globals['_RESTORINGQUESTION']._serialized_end=1724
+  _globals['_RESTORING']._serialized_start=1726
+  _globals['_RESTORING']._serialized_end=1775
 # @@protoc_insertion_point(module_scope)

@@ -206,26 +206,6 @@ class Offsets(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     @_typing.final
-    class LostBelowOffsetsEntry(_message.Message):
-        DESCRIPTOR: _descriptor.Descriptor
-
-        KEY_FIELD_NUMBER: _builtins.int
-        VALUE_FIELD_NUMBER: _builtins.int
-        key: _builtins.int
-        value: _builtins.int
-        def __init__(
-            self,
-            *,
-            key: _builtins.int = ...,
-            value: _builtins.int = ...,
-        ) -> None: ...
-        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
-        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
-        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-        def WhichOneof(self, oneof_group: _Never) -> None: ...
-
-    @_typing.final
     class LocalStartOffsetsEntry(_message.Message):
         DESCRIPTOR: _descriptor.Descriptor
 
@@ -248,7 +228,6 @@ class Offsets(_message.Message):
     HIGH_WATERMARKS_FIELD_NUMBER: _builtins.int
     LOG_START_OFFSETS_FIELD_NUMBER: _builtins.int
     SIZES_FIELD_NUMBER: _builtins.int
-    LOST_BELOW_OFFSETS_FIELD_NUMBER: _builtins.int
     LOCAL_START_OFFSETS_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def high_watermarks(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
@@ -263,12 +242,6 @@ class Offsets(_message.Message):
     @_builtins.property
     def sizes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]: ...
     @_builtins.property
-    def lost_below_offsets(self) -> _containers.ScalarMap[_builtins.int, _builtins.int]:
-        """By position in these lists: somebody has removed the log's segments below this offset. Only
-        releases up to 0.4.0 send it. Their log_start_offsets may include the removed segments.
-        """
-
-    @_builtins.property
     def local_start_offsets(self) -> _containers.ScalarMap[_builtins.int, _builtins.int]:
         """By position in these lists: the first local offset, if it is above the log start offset."""
 
@@ -278,12 +251,11 @@ class Offsets(_message.Message):
         high_watermarks: _abc.Iterable[_builtins.int] | None = ...,
         log_start_offsets: _abc.Iterable[_builtins.int] | None = ...,
         sizes: _abc.Iterable[_builtins.int] | None = ...,
-        lost_below_offsets: _abc.Mapping[_builtins.int, _builtins.int] | None = ...,
         local_start_offsets: _abc.Mapping[_builtins.int, _builtins.int] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["high_watermarks", b"high_watermarks", "local_start_offsets", b"local_start_offsets", "log_start_offsets", b"log_start_offsets", "lost_below_offsets", b"lost_below_offsets", "sizes", b"sizes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["high_watermarks", b"high_watermarks", "local_start_offsets", b"local_start_offsets", "log_start_offsets", b"log_start_offsets", "sizes", b"sizes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -158,12 +158,7 @@ _OUTCOMES: Mapping[str, type[CleanedSegment] | type[Finished] | type[Damaged]] =
 def encode_outcome(outcome: Outcome) -> str:
     """Return one line of JSON, without the line break."""
     (kind,) = (name for name, outcome_type in _OUTCOMES.items() if outcome_type is type(outcome))
-    # Omit fields without a value. After an upgrade in place, a broker of the older release may
-    # still run and start this worker, and that broker rejects unknown fields.
-    fields = {name: value for name, value in asdict(outcome).items() if value is not None}
-    if isinstance(outcome, CleanedSegment) and not outcome.content.has_blocks:
-        fields["content"] = outcome.content[:5]
-    return json.dumps({"kind": kind, **fields})
+    return json.dumps({"kind": kind, **asdict(outcome)})
 
 
 def decode_outcome(line: str | bytes) -> Outcome:

@@ -211,8 +211,6 @@ class ManifestDraft:
         the archived records. The archived partition then begins anew, and a named point keeps its
         earlier records.
         """
-        if partition.extents and partition.start_offset < position.lost_below_offset:
-            self._keep_as_named_point("lost-segments")
         planning.raise_start_offset(partition, position.deleted_below)
         if partition.end_offset < position.start_offset:
             if partition.extents:

@@ -137,8 +137,7 @@ class SwitchService:
 
         Raises CallPendingError while it still runs.
         """
-        accepts_pending = True  # without this argument, a runner of 0.8.0 raises the error
-        arguments = action, call.arguments(SwitchRequest), call.is_trial, accepts_pending
+        arguments = action, call.arguments(SwitchRequest), call.is_trial
         report = await self._context.call_link_runner(_SWITCH_CALL, arguments, CALL_MS_MAX)
         if report is None:
             raise CallPendingError(STILL_WORKING)

@@ -241,7 +241,7 @@ class Subscription:
         partition.compaction.on_report(
             self.follower_id, CompactionProgressReport()
         )  # forget its earlier progress
-        # A follower of release 0.8.0, or one with a slow disk, may not have synced or written up to
+        # A follower with write caching or with a slow disk may not have synced or written up to
         # `position`, so only its acknowledgements count for the high watermark. On the catch-up
         # stream no offset counts, or acks=all could wait for a follower that is still far behind.
         position_counts = not (partition.durable or self.catch_up or self.slow)

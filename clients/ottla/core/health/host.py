@@ -40,7 +40,7 @@ class HostReport:
     DescribeConfigs reports the values of the active controller instead.
     """
     revocations: Revocations | None = None
-    """None if the node has no revocation list, or runs 0.8.0."""
+    """None if the node has no revocation list."""
 
     def encode(self) -> str:
         return json.dumps(asdict(self))
