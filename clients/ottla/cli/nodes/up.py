@@ -45,8 +45,6 @@ if TYPE_CHECKING:
     from ottla.tools.local.cluster import LocalCluster
     from ottla.tools.local.plan import ClusterPlan
 
-DEFAULT_PORT = 9092
-DEFAULT_BROKERS = 3
 READY_SECONDS_MAX = 60.0
 ARCHIVE_SECONDS_MAX = 5.0
 
@@ -68,7 +66,7 @@ def up(
             max=65535,
             metavar="PORT",
             help="Port of the first broker. A new cluster has 9092. The console, health and "
-            "metrics are 1,000 higher.",
+            "metrics are 1,000 higher, or 1,500 to avoid a port of the default cluster.",
         ),
     ] = None,
     detach: Annotated[
@@ -262,7 +260,14 @@ def _cluster_to_start(
     """
     from ottla.core.identifiers import random_uuid, uuid_text
     from ottla.tools.local.cluster import LocalCluster
-    from ottla.tools.local.plan import ClusterPlan, grown, moved, plan_ports
+    from ottla.tools.local.plan import (
+        DEFAULT_BROKERS,
+        DEFAULT_PORT,
+        ClusterPlan,
+        grown,
+        moved,
+        plan_ports,
+    )
 
     cluster = LocalCluster.load(data)
     old_settings = {} if cluster is None else cluster.plan.settings
@@ -376,7 +381,9 @@ def _undo_start(cluster: LocalCluster, running_before: set[int]) -> None:
     """Stop the nodes that a failed start has started. Nodes that ran before keep running."""
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     for node_id in set(cluster.running()) - running_before:
-        cluster.kill(node_id)
+        # The node may have just ended by itself. That error must not hide why the start failed.
+        with contextlib.suppress(OttlaError):
+            cluster.kill(node_id)
 
 
 def _start_nodes(cluster: LocalCluster, *, tied: bool, quiet: bool) -> None:

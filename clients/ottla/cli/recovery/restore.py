@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Annotated, Final
 import typer
 
 from ottla.cli.handover import reexec_for_server_code
-from ottla.cli.nodes.up import DEFAULT_BROKERS, parse_setting, started_cluster
+from ottla.cli.nodes.up import parse_setting, started_cluster
 from ottla.cli.options import common, units
 from ottla.cli.options.common import BootstrapOption, JsonOption
 from ottla.cli.options.folder import DEFAULT_DATA, DataOption, chosen_cluster
@@ -39,6 +39,7 @@ from ottla.core.identifiers import uuid_text
 from ottla.core.text.units import bytes_text
 from ottla.protocol.calls.backup import RestorePlan, RestoreRequest
 from ottla.tools.local.archive import URL_SETTING, create_archive
+from ottla.tools.local.plan import DEFAULT_BROKERS
 
 if TYPE_CHECKING:
     from ottla.client.admin import Admin

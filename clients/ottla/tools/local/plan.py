@@ -27,6 +27,8 @@ CERTIFICATES = "certs"
 """The subfolder with the certificates. `node-1.pem` and `node-1.key` belong to node 1."""
 CERTIFIED_HOSTS = ("127.0.0.1", "localhost")
 """The hosts for which the certificate of each node is valid."""
+DEFAULT_PORT = 9092
+DEFAULT_BROKERS = 3
 BROKERS_MAX = 99
 INTERNAL_PORT_DISTANCE = 10_000
 RAFT_PORT_DISTANCE = 20_000
@@ -40,6 +42,16 @@ below that range.
 
 No two of the `*_PORT_DISTANCE` values differ by a multiple of this amount, so the lowered ports do
 not collide.
+"""
+_DEFAULT_CLUSTER_PORTS = frozenset(
+    DEFAULT_PORT + distance + index
+    for distance in (0, HTTP_PORT_DISTANCE, INTERNAL_PORT_DISTANCE, RAFT_PORT_DISTANCE)
+    for index in range(DEFAULT_BROKERS)
+)
+_DEFAULT_CLUSTER_PORT_SHIFT = 500
+"""Another cluster's derived port is raised by this amount if the default cluster has that port.
+
+All other distances are multiples of 1,000, so the raised ports do not collide.
 """
 PORTS_PER_NODE = 4
 EVERYWHERE = ("", "0.0.0.0", "::", "[::]")
@@ -234,7 +246,8 @@ def plan_ports(brokers: int, first_port: int) -> tuple[NodePlan, ...]:
     """Plan nodes with ids from 1 on consecutive client ports.
 
     HTTP ports are 1,000 higher. Ports for traffic between nodes are 10,000 and 20,000 higher, but
-    wrap around below the ephemeral ports.
+    wrap around below the ephemeral ports. With another first port than the default, these derived
+    ports avoid all ports of the default cluster.
     """
     if not 1 <= brokers <= BROKERS_MAX:
         raise ConfigError(f"the number of brokers must be between 1 and {BROKERS_MAX}")
@@ -242,13 +255,20 @@ def plan_ports(brokers: int, first_port: int) -> tuple[NodePlan, ...]:
     if first_port < 1 or last > 65535:
         highest = 65535 - HTTP_PORT_DISTANCE - brokers + 1
         raise ConfigError(f"the first port must be between 1 and {highest}, not {first_port}")
+    first_internal_port = _wrap_below_ephemeral_ports(first_port + INTERNAL_PORT_DISTANCE)
+    first_raft_port = _wrap_below_ephemeral_ports(first_port + RAFT_PORT_DISTANCE)
+
+    def avoid_default_cluster(port: int) -> int:
+        collides = first_port != DEFAULT_PORT and port in _DEFAULT_CLUSTER_PORTS
+        return port + _DEFAULT_CLUSTER_PORT_SHIFT if collides else port
+
     return tuple(
         NodePlan(
             node_id=index + 1,
             client_port=first_port + index,
-            internal_port=_wrap_below_ephemeral_ports(first_port + INTERNAL_PORT_DISTANCE) + index,
-            raft_port=_wrap_below_ephemeral_ports(first_port + RAFT_PORT_DISTANCE) + index,
-            http_port=first_port + index + HTTP_PORT_DISTANCE,
+            internal_port=avoid_default_cluster(first_internal_port + index),
+            raft_port=avoid_default_cluster(first_raft_port + index),
+            http_port=avoid_default_cluster(first_port + HTTP_PORT_DISTANCE + index),
         )
         for index in range(brokers)
     )

@@ -100,6 +100,20 @@ def test_ports_between_nodes_are_distinct_and_not_ephemeral(port: int) -> None:
     assert plan_ports(3, port) == nodes[:3]
 
 
+@pytest.mark.parametrize("first_port", [4_092, 8_090, 14_092, 18_092, 24_092, 25_093, 28_092])
+def test_another_cluster_avoids_the_ports_of_the_default_cluster(first_port: int) -> None:
+    default_ports = {port for node in plan_ports(3, 9092) for port in node.ports}
+    ports = {port for node in plan_ports(99, first_port) for port in node.ports}
+    assert len(ports) == 4 * 99
+    assert not ports & default_ports
+
+
+def test_a_cluster_keeps_stored_ports_that_a_new_cluster_avoids() -> None:
+    old = plan_on_ports([p + i for i in range(3) for p in (24_092, 9_092, 19_092, 25_092)])
+    plan = ClusterPlan.from_json(ClusterPlan(ID, old).to_json())
+    assert grown(plan, 4, 24_092).nodes[:3] == old
+
+
 def test_a_folder_of_an_earlier_release_keeps_its_ports_when_it_grows() -> None:
     old = plan_on_ports([p + i for i in range(3) for p in (17_000, 27_000, 37_000, 18_000)])
     plan = grown(ClusterPlan.from_json(ClusterPlan(ID, old).to_json()), 4, 17_000)
