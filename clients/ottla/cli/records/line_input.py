@@ -7,6 +7,7 @@ as they arrive.
 | the input has | result |
 |---|---|
 | a byte-order mark | it sets the encoding and is removed, also inside joined files |
+| a byte-order mark of another encoding than the named one | it is refused |
 | lines that end with CR LF | the same as with LF |
 | empty lines where keys are expected, or at the end of a file | they are skipped |
 | bytes that are not UTF-8, or zero bytes | they are refused, unless an encoding is named |
@@ -137,7 +138,10 @@ class Utf8Stream:
         return b"" if self._decoder is None else self._decoder.decode(b"", final=True).encode()
 
     def _apply_mark(self, chunk: bytes) -> bytes:
-        """Choose the encoding, and return the first chunk without its byte-order mark."""
+        """Choose the encoding, and return the first chunk without its byte-order mark.
+
+        Raises InvalidLineError if the mark contradicts the named encoding.
+        """
         while len(chunk) < _MARK_BYTES_MAX and any(mark.startswith(chunk) for mark, _ in MARKS):
             more = self._stream.read1(_MARK_BYTES_MAX - len(chunk))
             if not more:
@@ -147,7 +151,13 @@ class Utf8Stream:
         marked_encoding, mark_bytes = next(
             ((e, len(m)) for m, e in MARKS if chunk.startswith(m)), (None, 0)
         )
-        if marked_encoding is not None and encoding in (None, marked_encoding):
+        if marked_encoding is not None:
+            # The name "utf-16" fits both byte orders.
+            if encoding and not marked_encoding.startswith(encoding.removesuffix("-sig")):
+                raise InvalidLineError(
+                    f"line 1 begins with the byte-order mark of {marked_encoding.upper()}, so it "
+                    f"is not {encoding}; use --encoding {marked_encoding}"
+                )
             encoding, chunk = marked_encoding, chunk[mark_bytes:]
         if encoding not in (None, "utf-8"):
             self._decoder = codecs.getincrementaldecoder(encoding)()
@@ -164,12 +174,18 @@ def lines_of(
 
     Raises InvalidLineError, or UnicodeError if an encoding other than UTF-8 does not fit.
     """
+    garbled_mark = _garbled_utf8_mark(form.encoding)
     for number, line in enumerate(read_lines(Utf8Stream(stream, form), on_idle, on_read), start=1):
         if form.line_count is not None and number > form.line_count:
             return
         if form.encoding == BINARY:
             yield number, line
             continue
+        if garbled_mark and line.startswith(garbled_mark):
+            raise InvalidLineError(
+                f"line {number} begins with the byte-order mark of UTF-8, so it is not "
+                f"{form.encoding}; send the joined files one by one"
+            )
         text = line.removeprefix(codecs.BOM_UTF8).removesuffix(b"\r")
         if form.encoding is None and 0 in text:
             raise InvalidLineError(
@@ -188,10 +204,20 @@ def lines_of(
         yield number, text
 
 
+def _garbled_utf8_mark(encoding: str | None) -> bytes:
+    """Return the letters that `encoding` reads in the mark of UTF-8, or b"" if it reads none."""
+    if encoding is None or encoding in (BINARY, "utf-8"):
+        return b""
+    try:
+        return codecs.BOM_UTF8.decode(encoding).encode()
+    except UnicodeError:
+        return b""
+
+
 def whole_of(stream: ByteStream, encoding: str | None) -> bytes:
     """Return all bytes of a stream, converted to UTF-8 if `encoding` names a text encoding.
 
-    Raises UnicodeError if the bytes are not in that encoding.
+    Raises InvalidLineError or UnicodeError if the bytes are not in that encoding.
     """
     source = stream if encoding is None else Utf8Stream(stream, Form(encoding))
     data = bytearray()

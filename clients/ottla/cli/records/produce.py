@@ -36,7 +36,7 @@ from ottla.cli.records.line_input import (
 )
 from ottla.cli.records.plain_json import PlainJsonWarning
 from ottla.cli.records.record_input import RecordReader
-from ottla.cli.terminal.output import note, print_json, say
+from ottla.cli.terminal.output import fail, note, print_json, say
 from ottla.client.settings.target import Target, find_target
 from ottla.core.errors import ConfigError, OttlaError
 from ottla.core.text.terminal_input import (
@@ -336,17 +336,23 @@ def produce(
         single_record: NewRecord | None = None
         # --lines confirms that the lines of an array are meant. Typed lines are never held back.
         guard = iter if records is False or stream.isatty() else reader.without_array
-        if deletes_one_key:
-            single_record = reader.record(None)
-        elif whole:
-            single_record = reader.record(
-                _read_whole_input(stream, name, form.encoding, is_json=bool(subject or key_field))
-            )
-        elif is_file(stream) and array:
-            _examine_array(stream, name, form, reader)
-        elif is_file(stream):
-            # Check every line of the file before anything is sent.
-            form = examine(stream, name, form.encoding, reader.read, guard)
+        try:
+            if deletes_one_key:
+                single_record = reader.record(None)
+            elif whole:
+                single_record = reader.record(
+                    _read_whole_input(
+                        stream, name, form.encoding, is_json=bool(subject or key_field)
+                    )
+                )
+            elif is_file(stream) and array:
+                _examine_array(stream, name, form, reader)
+            elif is_file(stream):
+                # Check every line of the file before anything is sent.
+                form = examine(stream, name, form.encoding, reader.read, guard)
+        except KeyboardInterrupt:
+            fail("Ctrl-C interrupted the input; nothing was sent")
+            raise
         try:
             single_record = single_record and reader.encoded(single_record)
         except ConfigError as error:
@@ -484,6 +490,8 @@ def _send_lines(
         raise OttlaError(
             f"{_flush_and_summarize(deliveries, reader.unit)}; the rest cannot be decoded: {error}"
         ) from None
+    except OSError as error:
+        raise failure(f"cannot read the input: {error.strerror}") from None
     except KeyboardInterrupt:
         if must_reach_end or routing.is_searching:
             raise failure("Ctrl-C interrupted the input") from None
@@ -545,6 +553,8 @@ def _read_whole_input(
         note("Type the value; Ctrl-D ends.")
     try:
         value = whole_of(stream, encoding)
+    except InvalidLineError as error:
+        raise ConfigError(f"{name}, {error}; nothing was sent") from None
     except UnicodeError:
         raise ConfigError(f"{name} is not {encoding} text; nothing was sent") from None
     marked_encoding = next((candidate for mark, candidate in MARKS if value.startswith(mark)), None)

@@ -24,6 +24,7 @@ from ottla.cli.terminal.output import flush, note, say, visible, write
 from ottla.core.errors import ConfigError
 from ottla.core.system.private_files import replace_file
 from ottla.core.text.offset_lists import NO_OFFSET, offset_text
+from ottla.core.text.terminal_input import read_standard_input
 from ottla.core.text.text_files import BYTES_MAX, decode_text, read_text_file
 
 _COLUMNS: Final = ("group", "topic", "partition", "offset")
@@ -113,7 +114,7 @@ def read_rows(path: str) -> list[OffsetRow]:
     """Read a file, or standard input for "-". Raises a ConfigError that names line and cause."""
     name = file_name(path)
     if path == "-":
-        text = decode_text(sys.stdin.buffer.read(BYTES_MAX + 1), name, accepts_utf16=True)
+        text = decode_text(read_standard_input(BYTES_MAX + 1), name, accepts_utf16=True)
     else:
         text = read_text_file(path, accepts_utf16=True)
     rows = []
@@ -142,6 +143,7 @@ def read_rows(path: str) -> list[OffsetRow]:
 
 def _split_lines(text: str, name: str) -> Iterator[tuple[int, list[str]]]:
     """Yield the number and the cells of each line that is not blank."""
+    text = text.replace("\n\ufeff", "\n")  # A joined file may begin with a byte-order mark.
     # The separator before the last cell of the first line cannot be part of a name.
     first_line = re.sub(r'"[^"]*"', "x", text).strip().partition("\n")[0]
     separator = max(",;\t", key=first_line.rfind)

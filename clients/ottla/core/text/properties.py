@@ -10,6 +10,9 @@ from ottla.core.text.text_files import read_text_file
 
 _PROPERTY_LINE_PATTERN: Final = re.compile(r"((?:\\.|[^\\=:\s])+)\s*[=:]?\s*(.*)")
 _PROPERTY_NAME_PATTERN: Final = re.compile(r"[A-Za-z][\w.\-]*")
+_INDENT_PATTERN: Final = re.compile(r"^[\s\ufeff\u200b]+")
+"""Also matches the byte-order mark of a joined file, and a pasted zero-width space."""
+_JOINED_SETTING_PATTERN: Final = re.compile(r"\ufeff[A-Za-z][\w.\-]*\s*[=:]")
 _ESCAPES: Final = {"t": "\t", "n": "\n", "r": "\r", "f": "\f"}
 _JAAS_OPTION: Final = r"""\s*+([\w.$-]++)\s*=\s*("(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*'|[\w.$-]++)"""
 _JAAS_ENTRY: Final = re.compile(rf"([\w.$]+)\s+[A-Za-z]++((?:{_JAAS_OPTION})*)\s*;?")
@@ -23,7 +26,13 @@ def read_properties_text(path: str) -> str:
     text = read_text_file(path, errors="replace")
     is_continued = False
     for number, line in enumerate(text.split("\n"), 1):
-        is_comment = not is_continued and line.lstrip().startswith(("#", "!"))
+        content = _INDENT_PATTERN.sub("", line)
+        if _JOINED_SETTING_PATTERN.search(content):
+            raise ConfigError(
+                f"{path}, line {number}: a joined file begins inside this line, with a byte-order "
+                "mark; put its first setting on a line of its own"
+            )
+        is_comment = not is_continued and content.startswith(("#", "!"))
         if not is_comment and "\N{REPLACEMENT CHARACTER}" in line:
             raise ConfigError(f"{path}, line {number}: a byte is not UTF-8; save the file as UTF-8")
         is_continued = not is_comment and line.endswith("\\")
@@ -33,7 +42,7 @@ def read_properties_text(path: str) -> str:
 def parse_properties(text: str) -> dict[str, str]:
     """Parse the format of java.util.Properties.load. Values are trimmed, as Kafka trims them."""
     properties = {}
-    lines = (line.lstrip() for line in re.split(r"\r\n?|\n", text))
+    lines = (_INDENT_PATTERN.sub("", line) for line in re.split(r"\r\n?|\n", text))
     for line in lines:
         if line.startswith(("#", "!")):  # a comment ends with its line, also after a backslash
             continue

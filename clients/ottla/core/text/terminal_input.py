@@ -58,9 +58,12 @@ def untruncated_input(stream: BinaryIO) -> Iterator[io.BufferedReader]:
 
 
 def read_standard_input(bytes_max: int = -1) -> bytes:
-    """Read standard input to its end, or up to `bytes_max`. Raises TruncatedLineError."""
-    with untruncated_input(sys.stdin.buffer) as stream:
-        return stream.read(bytes_max)
+    """Read standard input to its end, or up to `bytes_max`. Raises ConfigError."""
+    try:
+        with untruncated_input(sys.stdin.buffer) as stream:
+            return stream.read(bytes_max)
+    except OSError as error:
+        raise ConfigError(f"cannot read standard input: {error.strerror}") from None
 
 
 def ask_password(prompt: str) -> str:

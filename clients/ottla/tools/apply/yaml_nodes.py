@@ -7,6 +7,7 @@ error. Errors never quote a line, which could contain a password.
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass, replace
@@ -42,6 +43,13 @@ _SYNTAX_ADVICE_BY_PATTERN: Final = {
 
 The advice is shown if the expression matches the line with a YAML syntax error, or the line above
 it.
+"""
+_JSON_ONLY_PATTERN: Final = re.compile(
+    r"\\\\|\\u[dD][89abAB]\w\w\\u[dD][c-fC-F]\w\w|[\x7f-\x9f\u2028\u2029\ufffe\uffff]"
+)
+"""Matches what YAML refuses or changes in a string of JSON: an escaped surrogate pair, or a
+character that is a control or a line end for YAML. An escaped backslash matches too, so that its
+second half begins no escape.
 """
 
 
@@ -120,7 +128,7 @@ def parse_yaml(text: str, file: str) -> tuple[Node, bool]:
         raise ConfigError(f"{file} has more than {CHARACTERS_MAX:,} characters; {_SPLIT_ADVICE}")
     root, has_end_marker = Node(None, file, 1), False
     try:
-        events = yaml.parse(text, _LOADER)
+        events = yaml.parse(_with_yaml_escapes(text), _LOADER)
         composer = _Composer(events, file)
         for event in events:
             if isinstance(event, yaml.DocumentStartEvent):
@@ -147,6 +155,20 @@ def parse_yaml(text: str, file: str) -> tuple[Node, bool]:
             f"remove the character U+{error.character:04X}"
         ) from None
     return root, has_end_marker
+
+
+def _with_yaml_escapes(text: str) -> str:
+    """Return JSON as YAML with the same strings and lines. Any other text stays unchanged."""
+
+    def escape(found: re.Match[str]) -> str:
+        character = json.loads(f'"{found[0]}"')
+        return f"\\U{ord(character):08x}"
+
+    try:
+        json.loads(text)
+    except ValueError, RecursionError:
+        return text
+    return _JSON_ONLY_PATTERN.sub(escape, text)
 
 
 class _Composer:
