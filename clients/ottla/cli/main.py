@@ -21,7 +21,7 @@ from ottla.cli.habits.response import resolve_arguments
 from ottla.cli.options import connection_options
 from ottla.cli.plugins import PluginGroup
 from ottla.cli.terminal.help import with_plain_help
-from ottla.cli.terminal.output import fail, note, say, visible
+from ottla.cli.terminal.output import fail, flush, note, say, visible
 from ottla.cli.typer_version import check_typer_click_versions
 from ottla.core.errors import OttlaError, ProtocolError
 from ottla.core.text.characters import invisible_warning
@@ -75,11 +75,26 @@ def main() -> None:
 
 def run_process_arguments() -> int:
     """Run the command in `sys.argv` and return its exit code."""
+    _replace_closed_streams()
     for stream in (sys.stdout, sys.stderr):
         if isinstance(stream, io.TextIOWrapper):
             # A character that the terminal's encoding lacks must not end a command half way.
             stream.reconfigure(errors="replace")
     return run(sys.argv[1:])
+
+
+def _replace_closed_streams() -> None:
+    """Replace each standard stream that the caller has closed, for which Python has None.
+
+    /dev/null is opened in the wrong direction, so that its use fails as on a closed descriptor.
+    """
+    for name, mode, flags in (
+        ("stdin", "r", os.O_WRONLY),
+        ("stdout", "w", os.O_RDONLY),
+        ("stderr", "w", os.O_WRONLY),  # Remarks are dropped, and fail no command.
+    ):
+        if getattr(sys, name) is None:
+            setattr(sys, name, os.fdopen(os.open(os.devnull, flags), mode, encoding="utf-8"))
 
 
 def run(arguments: Sequence[str]) -> int:
@@ -106,6 +121,10 @@ def run(arguments: Sequence[str]) -> int:
     except OttlaError as error:
         _show_traceback()
         fail(_error_text(error))
+        return FAILED
+    except OSError as error:
+        _show_traceback()
+        _report_system_error(error)
         return FAILED
     except Exception as error:
         _show_traceback()
@@ -202,6 +221,17 @@ def _global_options(
 def _show_traceback() -> None:
     if os.environ.get("OTTLA_DEBUG"):
         note(traceback.format_exc().rstrip())
+
+
+def _report_system_error(error: OSError) -> None:
+    """Print an error of the user's files, pipes or machine that no command has explained."""
+    try:
+        # Rich and Typer write to standard output themselves. If that has failed, this fails again.
+        flush()
+    except typer.Exit:
+        return
+    cause = error.strerror or str(error) or type(error).__name__
+    fail(visible(cause if error.filename is None else f"{error.filename}: {cause}"))
 
 
 def _error_text(error: OttlaError) -> str:

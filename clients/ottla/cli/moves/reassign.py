@@ -177,7 +177,10 @@ def plan(
     changes = plan_for(layout, topics or (), ids, wishes)
     if out is not None:
         targets = {(change.topic, change.index): change.after for change in changes}
-        out.write_text(plan_text(targets), encoding="utf-8")
+        try:
+            out.write_text(plan_text(targets), encoding="utf-8")
+        except OSError as error:
+            raise ConfigError(f"cannot write {out}: {error.strerror}") from None
     if json_output:
         print_json(plan_json(changes))
         return

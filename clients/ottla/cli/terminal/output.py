@@ -1,7 +1,8 @@
 """The functions with which commands print tables, JSON, plain text and errors.
 
 Results go to standard output, progress and errors to standard error. If the reader of the
-output ends (``| head``), the command ends without an error.
+output ends (``| head``), the command ends without an error. If a write fails for another reason,
+such as a full disk, the command ends with exit code 1.
 
 Any client can choose a name, such as a group id, that contains escape sequences. Printing that name
 must not let the client control an administrator's terminal. Every function here except `write`
@@ -59,12 +60,12 @@ def fail(message: str) -> None:
 
 def write(data: bytes) -> None:
     """Write bytes to standard output unchanged, without a flush."""
-    with _exit_on_broken_pipe():
+    with _exit_on_write_error():
         sys.stdout.buffer.write(data)
 
 
 def flush() -> None:
-    with _exit_on_broken_pipe():
+    with _exit_on_write_error():
         sys.stdout.flush()
 
 
@@ -74,7 +75,7 @@ def say(text: str) -> None:
     Newlines and tabs are not escaped. Use `say_line` for a text with untrusted names, so that they
     cannot add lines.
     """
-    with _exit_on_broken_pipe():
+    with _exit_on_write_error():
         sys.stdout.write(visible(text, keep="\n\t") + "\n")
         sys.stdout.flush()
 
@@ -140,15 +141,19 @@ def _display_width(text: str) -> int:
 
 
 @contextlib.contextmanager
-def _exit_on_broken_pipe() -> Iterator[None]:
+def _exit_on_write_error() -> Iterator[None]:
     try:
         yield
-    except BrokenPipeError:
+    except OSError as error:
         # Redirect standard output to /dev/null. Otherwise Python would flush the buffer at exit,
         # and hit the same error again.
         with contextlib.suppress(OSError, ValueError, AttributeError):
             os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
-        raise ReaderGone from None
+        if isinstance(error, BrokenPipeError):
+            raise ReaderGone from None
+        fail(f"cannot write to standard output: {error.strerror}")
+        # A command may retry after an OttlaError, and would then print to /dev/null.
+        raise typer.Exit(1) from None
 
 
 class ReaderGone(typer.Exit):
