@@ -16,7 +16,7 @@ from pathlib import Path
 from packaging.version import Version
 
 from tests.lowest.bounds import constraints, differences, lower_bounds, project_in
-from tests.lowest.selection import CLIENT_ALONE, OLDER_TOOLS, TESTS, TOOLS
+from tests.lowest.selection import CLIENT_ALONE, TESTS, TOOLS
 from tests.support.paths import ROOT
 
 FOLDER = ROOT / ".venv/lowest"
@@ -45,7 +45,7 @@ def main(arguments: list[str]) -> int:
     create = [python, "-m", "venv", "--clear", "--without-pip", FOLDER]
     if not shutil.which(python) or subprocess.call(create):
         sys.exit(f"error: put {python} on the PATH, or run '.ci/run lowest', which installs it")
-    bounds = OLDER_TOOLS | lower_bounds(server, client)
+    bounds = lower_bounds(server, client)
     with_extras = f"{ROOT / 'clients'}[{','.join(client['optional-dependencies'])}]"
     install(bounds, FOLDER / f"lib/{python}/site-packages", "-e", with_extras, "-e", ROOT, *TOOLS)
     if arguments:

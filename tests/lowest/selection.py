@@ -1,7 +1,5 @@
 """The tests that the stage `lowest` repeats. A new library needs a test here that uses it."""
 
-from packaging.version import Version
-
 TESTS = (
     # A cluster: grpcio, h2, uvloop, greenlet, lmdb, pysyncobj, protobuf, google-re2.
     "tests/integration/replication/test_replication.py",
@@ -73,6 +71,3 @@ TOOLS = (
     "time-machine",
 )
 """What these tests import. The whole group `test` would demand newer libraries."""
-
-OLDER_TOOLS = {"click": Version("8.1.8")}
-"""Tools that constraints.txt lacks, or has in a version that does not fit the older libraries."""
