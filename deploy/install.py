@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import ast
 import os
+import platform
 import shlex
 import shutil
 import subprocess
@@ -21,6 +22,17 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
+WHEEL_PLATFORMS: Final = {
+    ("glibc", "x86_64"): (2, 28),
+    ("glibc", "aarch64"): (2, 28),
+    ("macOS", "arm64"): (15, 0),
+}
+"""The oldest version of each system and processor for which the server's libraries have wheels."""
+_NO_WHEELS: Final = (
+    "error: some libraries have no wheel for this platform, so install their compilers (C++, "
+    "Rust), run Ottla with docker compose, or use Linux with glibc 2.28 or later on x86-64 or "
+    "arm64, or macOS 15 or later on Apple silicon.\n"
+)
 _PIP: Final = (sys.executable, "-m", "pip", "--disable-pip-version-check")
 _INSTALL: Final = ("install", "-q", "-c", "constraints.txt")
 _PIP_INSTALL: Final = (*_PIP, *_INSTALL, "--no-compile", "--no-user")
@@ -127,6 +139,13 @@ def _install_with_uv(arguments: Sequence[str], environment: Mapping[str, str]) -
     return subprocess.call([*command, *arguments], env=environment) == 0
 
 
+def _platform_has_wheels() -> bool:
+    mac_version = platform.mac_ver()[0]
+    system, version = ("macOS", mac_version) if mac_version else platform.libc_ver()
+    oldest = WHEEL_PLATFORMS.get((system, platform.machine()))
+    return oldest is not None and tuple(map(int, version.split(".")[:2])) >= oldest
+
+
 def install(arguments: Sequence[str]) -> int:
     """Install with uv, or else with pip, and return the exit code."""
     if environment := uv_environment(pip_settings()):
@@ -135,7 +154,10 @@ def install(arguments: Sequence[str]) -> int:
         sys.stderr.write("The installation with uv failed. Trying pip, which takes longer.\n")
     if "--group" in arguments and (code := subprocess.call([*_PIP_INSTALL, "pip>=25.1"])):
         return code
-    return subprocess.call([*_PIP_INSTALL, *arguments])
+    code = subprocess.call([*_PIP_INSTALL, *arguments])
+    if code and not _platform_has_wheels():
+        sys.stderr.write(_NO_WHEELS)
+    return code
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""A project with old libraries installs Ottla as the manual says.
+"""A project with old libraries, or with the newest, installs Ottla as the manual says.
 
 The git address is that of the checkout, so those cases install the last commit.
 """
@@ -24,10 +24,10 @@ PINS = """
     grpcio==1.84.0 h11==0.14.0 idna==3.10 iniconfig==2.0.0 markdown-it-py==3.0.0 mdurl==0.1.2
     packaging==24.2 pluggy==1.5.0 prometheus-client==0.21.1 protobuf==5.29.3 pydantic==2.14.0
     pydantic-core==2.50.0 pygments==2.19.1 pytest==8.3.4 pyyaml==6.0.4 rich==13.9.4
-    shellingham==1.5.4 sniffio==1.3.1 starlette==0.45.3 typer==0.15.1 typing-extensions==4.16.0
+    shellingham==1.5.4 sniffio==1.3.1 starlette==0.45.3 typer==0.18.0 typing-extensions==4.16.0
     typing-inspection==0.4.5 uvicorn==0.34.0
 """
-"""The versions of January 2025, or else the oldest that support this Python."""
+"""The versions of January 2025, or else the oldest that this Python and Ottla support."""
 TEST = program_text(__file__, "older_project_case.py")
 
 
@@ -44,7 +44,7 @@ class Project(Account):
         (self.folder / "test_project.py").write_text(TEST)
         (first_test,) = (one for one in blocks(README, "python") if "ottla_cluster" in one)
         (self.folder / "test_readme.py").write_text(first_test)
-        self._pinned = self._versions()
+        self.pinned = self._versions()
 
     def follow(self, page, pattern):
         """Run the page's first command that matches."""
@@ -53,8 +53,8 @@ class Project(Account):
     def added(self):
         """The names of the new packages. Fails if a version has changed."""
         versions = self._versions()
-        assert self._pinned.items() <= versions.items()
-        return versions.keys() - self._pinned.keys()
+        assert self.pinned.items() <= versions.items()
+        return versions.keys() - self.pinned.keys()
 
     def check(self):
         assert self.added() == {"cramjam", "crc32c", "msgspec", "ottla"}
@@ -62,7 +62,7 @@ class Project(Account):
 
     def _versions(self):
         listed = json.loads(self.run("pip", "list", "--format", "json"))
-        return {package["name"]: package["version"] for package in listed}
+        return {package["name"].lower(): package["version"] for package in listed}
 
 
 @pytest.fixture
@@ -113,6 +113,16 @@ def test_the_manual_keeps_pydantic_1_and_also_the_newest_typer(tmp_path, pins):
     assert "ottla" in project.added()
     project.run("pip", "check")
     project.run("python", "-c", "import fastapi; fastapi.FastAPI().openapi()")
+    assert "--from-beginning" in project.run("ottla", "consume", "--help")
+
+
+def test_the_manual_installs_the_client_beside_the_newest_pytest(tmp_path):
+    project = Project(tmp_path, "pytest")
+    del project.pinned["pygments"]
+    project.follow(MANUAL, "pip list")
+    assert "ottla" in project.added()
+    project.run("pip", "check")
+    assert "ottla_cluster" in project.run("pytest", "--fixtures", "--ignore-glob", "*.py")
     assert "--from-beginning" in project.run("ottla", "consume", "--help")
 
 

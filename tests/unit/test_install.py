@@ -56,3 +56,29 @@ def test_pip_installs_if_uv_cannot(monkeypatch, settings, has_uv, failing, expec
     monkeypatch.setattr(install.subprocess, "call", call)
     assert install.install(["x"]) == 0
     assert calls == expected
+
+
+@pytest.mark.parametrize(
+    ("macos", "libc", "machine", "code", "explains"),
+    [
+        ("14.7.1", ("", ""), "arm64", 1, True),
+        ("15.2", ("", ""), "x86_64", 1, True),
+        ("", ("glibc", "2.17"), "x86_64", 1, True),
+        ("", ("musl", "1.2.5"), "x86_64", 1, True),
+        ("", ("glibc", "2.41"), "riscv64", 1, True),
+        ("14.7.1", ("", ""), "arm64", 0, False),
+        ("15.0", ("", ""), "arm64", 1, False),
+        ("26.1", ("", ""), "arm64", 1, False),
+        ("", ("glibc", "2.28"), "aarch64", 1, False),
+    ],
+)
+def test_a_failure_on_a_platform_without_wheels_is_explained(
+    monkeypatch, capsys, macos, libc, machine, code, explains
+):
+    monkeypatch.setattr(install, "pip_settings", lambda: {"no-index": "1"})
+    monkeypatch.setattr(install.subprocess, "call", lambda command: code)
+    monkeypatch.setattr(install.platform, "mac_ver", lambda: (macos, ("", "", ""), machine))
+    monkeypatch.setattr(install.platform, "libc_ver", lambda: libc)
+    monkeypatch.setattr(install.platform, "machine", lambda: machine)
+    assert install.install(["x"]) == code
+    assert ("no wheel for this platform" in capsys.readouterr().err) == explains
