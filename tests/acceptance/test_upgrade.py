@@ -1,4 +1,4 @@
-"""A cluster of the latest release is upgraded under load. tests/upgrade covers all releases."""
+"""A cluster of the latest release is upgraded under load. tests/upgrade adds the faults."""
 
 import asyncio
 

@@ -45,7 +45,7 @@ from tests.simulation.report import EventLog, Report, report_of
 from tests.simulation.responses.prober import Prober
 from tests.simulation.settings import UNCLEAN_MARK, Settings
 from tests.simulation.upgrader import Upgrader
-from tests.support.controller.releases import PREVIOUS_RELEASE
+from tests.support.controller.releases import LEVEL_31_RELEASE
 from tests.support.pauses import pausing_everywhere
 from tests.support.storage.blocks import SMALL_BLOCK_BYTES
 
@@ -166,7 +166,7 @@ class World:
             ),
             self.random(),
             self.oracle.decided if quorum is self.quorum else lambda *_: None,
-            PREVIOUS_RELEASE if settings.upgraded else THIS_RELEASE,
+            LEVEL_31_RELEASE if settings.upgraded else THIS_RELEASE,
         )
 
     def new_broker(self, *arguments: Any) -> BrokerNode:

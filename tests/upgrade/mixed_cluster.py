@@ -38,10 +38,10 @@ class MixedCluster(Cluster):
         values = super()._with_test_defaults(settings)
         return {name: value for name, value in values.items() if name != "audit.log.topic" or value}
 
-    def upgrade(self, node_id: int) -> None:
-        """Restart a node with the program of this checkout."""
-        self.programs[node_id] = PRESENT
-        self._ottla(PRESENT, "restart", str(node_id))
+    def upgrade(self, node_id: int, program: Path = PRESENT) -> None:
+        """Restart a node with a newer program, by default that of this checkout."""
+        self.programs[node_id] = program
+        self._ottla(program, "restart", str(node_id))
 
     def take_back(self, node_id: int, program: Path, *, after_kill: bool = False) -> None:
         """Stop or kill a node, and start it with an older program."""

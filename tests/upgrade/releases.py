@@ -24,13 +24,14 @@ LEVELS = {
     "d3fbb1d": 30,
     "35f8c3b": 31,
     "690308b": 31,
+    "b8d07c9": 32,
 }
 """The commit of each release, the oldest first, and its highest metadata.version."""
 RELEASES = tuple(LEVELS)
 PREVIOUS = RELEASES[-1]
 """The release from which a running cluster is upgraded."""
-PYTHON = "python3.14"
-"""The pinned libraries of these releases lack wheels for later Pythons."""
+PYTHONS = dict.fromkeys(RELEASES[: RELEASES.index("b8d07c9")], "python3.14")
+"""The Python of each release whose pinned libraries lack wheels for this checkout's Python."""
 ENVIRONMENTS = ROOT / ".venv" / "released"
 PRESENT = Path(sys.executable).with_name("ottla")
 """The command of this checkout."""
@@ -45,7 +46,8 @@ def released(commit: str) -> Path:
         with tempfile.TemporaryDirectory(prefix="ottla-release-") as source:
             _run("git", "-C", ROOT, "archive", "-o", f"{source}/source.tar", commit)
             _run("tar", "-xf", f"{source}/source.tar", "-C", source)
-            _run(PYTHON, "-m", "venv", "--without-pip", environment)
+            python = PYTHONS.get(commit, sys.executable)
+            _run(python, "-m", "venv", "--without-pip", environment)
             install = (environment / "bin/python", "-I", ROOT / "deploy/install.py")
             _run(*install, "./clients", ".", folder=source)
         ready.touch()

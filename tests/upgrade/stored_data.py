@@ -32,7 +32,7 @@ _NO_EXPIRY = {
     "OTTLA_OFFSETS_RETENTION_MINUTES": str(2**31 - 1),
 }
 """The samples grow older, and retention is not the subject here."""
-_MIRROR_SOURCE_PORTS = (4817, 5097, 5197, 5297, 5397)
+_MIRROR_SOURCE_PORTS = (3497, 4817, 5097, 5197, 5297, 5397)
 """The mirror links in the samples from 0.4.0 on name these ports. No cluster may listen there."""
 
 

@@ -11,7 +11,7 @@ from tests.upgrade.stored_data import SAMPLES, check_records, finalized_levels, 
 
 def check_sample(release, folder, first_start):
     with running_sample(SAMPLES[release], folder, first_start=first_start) as (bootstrap, what):
-        assert finalized_levels(bootstrap) == {31}
+        assert finalized_levels(bootstrap) == {max(31, LEVELS[release])}
         check_records(bootstrap, what)
 
 

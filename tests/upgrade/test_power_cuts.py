@@ -1,8 +1,4 @@
-"""All nodes lose their power at each step of a rolling upgrade from 0.8.0, under load.
-
-0.8.0 keeps the records of topics with flush.messages=1, and their transactions. From the restart of
-its last node on, all records are kept.
-"""
+"""All nodes lose their power at each step of a rolling upgrade, under load. No record is lost."""
 
 from __future__ import annotations
 
@@ -23,17 +19,21 @@ from tests.chaos.replicas import compare, verify
 from tests.support.cluster.ledger import SteadyProducer, account, read_all
 from tests.support.machine.power import Machines
 from tests.upgrade.mixed_cluster import NODES, MixedCluster
-from tests.upgrade.releases import released
+from tests.upgrade.releases import LEVELS, PREVIOUS, released
+from tests.upgrade.stored_data import finalized_levels
 
-RELEASE = "690308b"
+LEVEL_31_RELEASE = "690308b"
 SEED = 8
 SETTINGS = {"offsets.topic.num.partitions": 3, "transaction.state.log.num.partitions": 3}
-FLUSHED = {"flush.messages": "1"}
-TOPICS = {INPUT: FLUSHED, OUTPUT: FLUSHED, "early": {}, "late": {}}
+TOPIC = "steady"
+TOPICS = (INPUT, OUTPUT, TOPIC)
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="needs root, to mount file systems")
-def test_power_cuts_before_and_after_the_end_of_an_upgrade_need_no_operator(tmp_path: Path) -> None:
+@pytest.mark.parametrize("creator", [PREVIOUS, LEVEL_31_RELEASE], ids=["finalized", "level 31"])
+def test_power_cuts_before_and_after_the_end_of_an_upgrade_need_no_operator(
+    tmp_path: Path, creator: str
+) -> None:
     def wait_in_sync() -> None:
         for topic in (*TOPICS, OFFSETS_TOPIC, "__transaction_state"):
             cluster.wait_in_sync(topic)
@@ -47,31 +47,35 @@ def test_power_cuts_before_and_after_the_end_of_an_upgrade_need_no_operator(tmp_
 
     rng = random.Random(SEED)
     machines = Machines(tmp_path, NODES, rng)
-    cluster = MixedCluster(released(RELEASE), tmp_path / "cluster", SETTINGS | machines.settings)
-    *first_nodes, last_node = rng.sample(range(1, NODES + 1), NODES)
+    cluster = MixedCluster(released(creator), tmp_path / "cluster", SETTINGS | machines.settings)
+    previous = released(PREVIOUS)
+    node_ids = rng.sample(range(1, NODES + 1), NODES)
     with machines.mounted(), cluster:
+        if creator != PREVIOUS:
+            for node_id in node_ids:
+                cluster.upgrade(node_id, previous)
+        assert finalized_levels(cluster.bootstrap) == {LEVELS[creator]}
         with Admin(cluster.bootstrap) as admin:
-            admin.create_topics([NewTopic(name, PARTITIONS, 3, TOPICS[name]) for name in TOPICS])
+            admin.create_topics([NewTopic(name, PARTITIONS, 3) for name in TOPICS])
         log = tmp_path / "applications.log"
         with ExactlyOnceLoad(cluster, "confluent", SEED, log, backlog_max=300).running() as load:
             load.wait_for_commits()
-            # Nothing is promised about these records, but their partitions must recover.
-            with SteadyProducer(cluster.bootstrap, "early", per_second=200) as early:
-                for node_id in first_nodes:
+            with SteadyProducer(cluster.bootstrap, TOPIC, per_second=200) as producer:
+                producer.wait_every_key_after(time.monotonic())
+                for node_id in node_ids:
                     cluster.upgrade(node_id)
                     wait_in_sync()
                     cut_power_and_start()
-                early.abandon()
-            with SteadyProducer(cluster.bootstrap, "late", per_second=200) as late:
-                late.wait_every_key_after(time.monotonic())
-                cluster.upgrade(last_node)
+                # This node goes back, and opens what the power cut leaves of the present release.
+                cluster.programs[node_ids[0]] = previous
                 cut_power_and_start()
+                cluster.upgrade(node_ids[0])
                 cluster.finalize()
                 cut_power_and_start()
-                ledger = late.finish()
+                ledger = producer.finish()
             load.finish()
         assert not ledger.failed
-        account(ledger, asyncio.run(read_all(cluster.bootstrap, "late")))
+        account(ledger, asyncio.run(read_all(cluster.bootstrap, TOPIC)))
         wait_in_sync()
         assert cluster.stop_all()
         assert not compare(machines.log_directories, dict.fromkeys(TOPICS, PARTITIONS))

@@ -13,8 +13,7 @@ from tests.support.paths import ROOT
 from tests.upgrade.surface import SURFACE_FILE, surface
 
 STRUCK: dict[str, str] = {
-    "ottla.protocol.message.T": "This type variable was no interface; declare your own.",
-    "ottla.protocol.wire.T": "This type variable was no interface; declare your own.",
+    "ottla.record.compression.decompressed_size": "Use len(decompress(data, codec, limit)).",
 }
 """Entry, as the failing test prints it, and the sentence."""
 

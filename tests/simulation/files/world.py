@@ -44,7 +44,7 @@ from tests.simulation.network import Host
 from tests.simulation.report import EventLog, Report, report_of
 from tests.simulation.world import World
 from tests.support.archive.memory_store import MemoryStore
-from tests.support.controller.releases import PREVIOUS_RELEASE
+from tests.support.controller.releases import LEVEL_31_RELEASE
 from tests.support.storage.blocks import SMALL_BLOCK_BYTES
 
 SECOND_FOLDER = "/more"
@@ -97,7 +97,7 @@ class FileWorld(World):
             self.victim.folders = (FOLDER, SECOND_FOLDER)
         self.has_old_files = self.setup in (Setup.MARKERS, Setup.FINALIZED)
         if self.has_old_files:
-            self.controllers[101].software = PREVIOUS_RELEASE
+            self.controllers[101].software = LEVEL_31_RELEASE
 
     def new_broker(self, *arguments: Any) -> FileNode:
         node = (TieredNode if self.kind is Kind.TIERED else FileNode)(*arguments)

@@ -7,7 +7,7 @@ import contextlib
 import random
 from collections.abc import AsyncIterator, Callable, Coroutine
 
-from controller.decisions.upgrades import THIS_RELEASE
+from controller.decisions.upgrades import THIS_RELEASE, NodeRelease
 from controller.generated import control_pb2 as pb
 from controller.generated import metadata_pb2
 from controller.service import ControllerService
@@ -149,8 +149,9 @@ def new_topic(name: str) -> metadata_pb2.CreateTopics:
     )
 
 
-def of_previous_release(harness: Harness) -> None:
-    """The cluster was created by the previous release, and its brokers run it."""
-    harness.software = PREVIOUS_RELEASE
-    harness.service._voter_levels = lambda: {1: 32, 2: 31}  # type: ignore[method-assign]
+def of_previous_release(harness: Harness, release: NodeRelease = PREVIOUS_RELEASE) -> None:
+    """The cluster was created by `release`. Its brokers and voter 2 run that release."""
+    harness.software = release
+    levels = {1: THIS_RELEASE.level_max, 2: release.level_max}
+    harness.service._voter_levels = lambda: dict(levels)  # type: ignore[method-assign]
     harness.service.active._voter_levels = harness.service._voter_levels

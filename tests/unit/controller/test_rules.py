@@ -117,7 +117,12 @@ def test_a_setting_that_the_last_release_lacks_needs_a_later_level(kind, specs) 
     state = Cluster().state
     state.features[METADATA_VERSION_FEATURE] = LEVELS[RELEASES[-1]]
     not_in_manual = {"ottla.broker.demoted", "ottla.broker.drained", "ottla.healing.paused"}
-    new = specs.keys() - set(released) - not_in_manual - DEFAULT_ONLY_BROKER_CONFIGS.keys()
+    listed_only_if_set = {
+        "ottla.topic.policy.admin.settings",
+        "ottla.topic.policy.min.replication.factor",
+    }
+    old = {*released, *not_in_manual, *listed_only_if_set, *DEFAULT_ONLY_BROKER_CONFIGS}
+    new = specs.keys() - old
     ungated = [name for name in new if not newer_settings_fault(state, kind, {name: "1"})]
     assert not ungated, "give these settings the latest level (docs/internals/contributing.md)"
 

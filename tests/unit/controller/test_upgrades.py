@@ -52,22 +52,22 @@ def test_a_cluster_of_two_releases_stays_at_the_older_level_until_all_are_upgrad
     async def test() -> None:
         async with running_service(prepare=of_previous_release) as harness:
             await harness.live_broker(5)
-            assert finalized_level(harness.service.image.state) == 31
+            assert finalized_level(harness.service.image.state) == 32
             before = harness.quorum.next_index
             for options in ({}, {"validate_only": True}, {"nodes_support_level": True}):
-                refused = await harness.execute(update_features=features(32, **options))
+                refused = await harness.execute(update_features=features(33, **options))
                 assert refused.error_code == ErrorCode.INVALID_UPDATE_VERSION
                 assert "nodes [2, 5] run" in refused.message
             assert harness.quorum.next_index == before  # old voters never see the command
 
             harness.software = THIS_RELEASE
-            harness.service._voter_levels = lambda: {1: 32, 2: 32}  # type: ignore[method-assign]
+            harness.service._voter_levels = lambda: {1: 33, 2: 33}  # type: ignore[method-assign]
             await harness.live_broker(5)
-            checked = await harness.execute(update_features=features(32, validate_only=True))
+            checked = await harness.execute(update_features=features(33, validate_only=True))
             assert checked.error_code == 0
-            assert finalized_level(harness.service.image.state) == 31
-            assert (await harness.execute(update_features=features(32))).error_code == 0
             assert finalized_level(harness.service.image.state) == 32
+            assert (await harness.execute(update_features=features(33))).error_code == 0
+            assert finalized_level(harness.service.image.state) == 33
 
     run(test())
 
@@ -94,7 +94,7 @@ def test_a_session_of_an_older_program_ends_when_the_level_rises_meanwhile() -> 
         async with running_service(prepare=of_previous_release) as harness:
             context = await harness.live_broker(5)
             raised = metadata_pb2.Command(
-                controller_epoch=1, update_features=features(32, nodes_support_level=True)
+                controller_epoch=1, update_features=features(33, nodes_support_level=True)
             )
             harness.quorum.append(raised.SerializeToString())
             while not (answer := await context.down.get()).error_code:

@@ -6,16 +6,20 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
 
 import pytest
 from google.protobuf.descriptor import Descriptor
 from google.protobuf.message import Message
 
+from controller.decisions.upgrades import NodeRelease
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.codec import record_message
 from controller.metadata.rules import finalized_level
 from controller.metadata.state import ClusterState, Record
+from ottla.core.levels import Level
+from tests.support.controller.releases import LEVEL_31_RELEASE, PREVIOUS_RELEASE
 from tests.support.controller.service_harness import (
     Harness,
     new_topic,
@@ -334,8 +338,9 @@ async def send_commands(harness: Harness) -> None:
     await do("unregister_broker", pb.UnregisterBroker(broker_id=5))
 
 
-def test_a_cluster_of_the_previous_level_gets_no_field_of_a_later_one(
-    monkeypatch: pytest.MonkeyPatch,
+@pytest.mark.parametrize("release", [LEVEL_31_RELEASE, PREVIOUS_RELEASE])
+def test_a_cluster_of_an_earlier_level_gets_no_field_of_a_later_one(
+    monkeypatch: pytest.MonkeyPatch, release: NodeRelease
 ) -> None:
     records: list[Record] = []
     replay = ClusterState.replay
@@ -347,17 +352,20 @@ def test_a_cluster_of_the_previous_level_gets_no_field_of_a_later_one(
     monkeypatch.setattr(ClusterState, "replay", noted)
 
     async def test() -> None:
-        async with running_service(prepare=of_previous_release) as harness:
+        async with running_service(
+            prepare=partial(of_previous_release, release=release)
+        ) as harness:
             await send_commands(harness)
             harness.quorum.elect(2)
             harness.quorum.elect(1)  # an existing cluster gets no new level
             while harness.service.active.controller_epoch != 3:
                 await harness.service.active.changed.wait()
-            assert finalized_level(harness.service.image.state) == 31
+            assert finalized_level(harness.service.image.state) == release.level_max
             messages: list[Message] = [record_message(record) for record in records]
             commands = [pb.Command.FromString(data) for _, _, data in harness.quorum.commands]
             messages += commands
             written = {field for message in messages for field in set_fields(message)}
-            assert written.isdisjoint(SINCE[32] | SINCE[33])
+            for level in range(release.level_max + 1, Level.LATEST + 1):
+                assert written.isdisjoint(SINCE[level])
 
     run(test())
