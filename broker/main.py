@@ -21,7 +21,7 @@ import time
 from collections.abc import Callable, Coroutine, Iterator, Sequence
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, NoReturn
+from typing import Any, NoReturn
 
 from broker.control.errors import RegistrationSuperseded
 from broker.node.log_thread import logging_in_thread
@@ -50,13 +50,16 @@ from storage.process.buffers import let_malloc_keep_freed_memory, use_single_mal
 from storage.process.garbage_collection import tune_collector
 from storage.process.memory_use import limiting_cgroup
 from storage.process.tasks import align_ticks
+lazy from broker.node.launcher import fork_nodes, prepare_to_fork
+lazy from broker.node.roles.parts import SharedNodeComponents
+lazy from broker.node.supervisor import ForkedBroker, Supervisor
+lazy from broker.node.testing.channel import serve_test_control
+lazy from controller.generated import metadata_pb2
+lazy from controller.quorum.bootstrap import format_initial_voter, format_joining_voter
+lazy from controller.quorum.first_users import FirstUsersLoader, new_user_credentials
+lazy from ottla.client.settings.cluster_settings import read_secret
 
-if TYPE_CHECKING:
-    from broker.node.roles.parts import SharedNodeComponents
-    from controller.generated import metadata_pb2
-    from controller.quorum.first_users import FirstUsersLoader
-
-    BesideNode = Callable[[SharedNodeComponents], Coroutine[Any, Any, None]]
+type BesideNode = Callable[[SharedNodeComponents], Coroutine[Any, Any, None]]
 
 logger = logging.getLogger(__name__)
 
@@ -156,8 +159,6 @@ def main(
     parser = build_parser()
     options = parser.parse_args(arguments)
     if options.launcher:
-        from broker.node.launcher import fork_nodes
-
         options = parser.parse_args(fork_nodes())
     prepares = options.initialize or options.format
     if (options.add_user or options.password_file) and not (
@@ -318,9 +319,6 @@ def _fork_brokers(
     The result is that process's node, whether the node has run before, and the function that
     reports its state.
     """
-    from broker.node.launcher import prepare_to_fork
-    from broker.node.supervisor import ForkedBroker, Supervisor
-
     log = nodes[0].settings.process_log
     configure_logging(log.level, log.line_format)
     prepare_to_fork()
@@ -354,9 +352,6 @@ def _first_users(
     The password is read only when a folder is prepared, because its file may be gone at later
     starts.
     """
-    from controller.quorum.first_users import new_user_credentials
-    from ottla.client.settings.cluster_settings import read_secret
-
     if not name or not password_file:
         raise ConfigError(
             "a first user needs a name and a password: set --add-user and --password-file, or "
@@ -369,8 +364,6 @@ def _first_users(
 
 def _format_metadata_folder(path: str, first_users: FirstUsersLoader | None) -> None:
     """Prepare the metadata folder; the start that comes later needs no --initialize."""
-    from controller.quorum.bootstrap import format_initial_voter, format_joining_voter
-
     settings = load_node_settings(path, dict(os.environ)).settings
     validate(settings)
     if not settings.identity.is_controller:
@@ -453,18 +446,19 @@ def _run(
 
     If another process supersedes its registration, a new `Node` replaces it.
     """
-    import greenlet  # noqa: F401  (no request is served without it, and an upgrade may replace it)
-    import uvloop
+    # No request is served without greenlet, and an upgrade may replace its files.
+    import greenlet  # noqa: F401, PLC0415
+    import uvloop  # noqa: PLC0415
 
     with cached_dataclasses("node"):  # import everything before gc.freeze() below
-        from broker.node.node import Node
+        from broker.node.node import Node  # noqa: PLC0415
 
         if settings.identity.is_broker:
-            import broker.node.roles.broker
+            import broker.node.roles.broker  # noqa: PLC0415
         if settings.identity.is_controller:
-            import broker.node.roles.controller
+            import broker.node.roles.controller  # noqa: PLC0415
         if settings.archive.url is not None:
-            import broker.archive.service  # noqa: F401
+            import broker.archive.service  # noqa: F401, PLC0415
 
     log_uncaught_exceptions()
     if settings.process_log.is_json_output:
@@ -520,8 +514,6 @@ def _run(
         node.parts.preloads_handlers = preloads_handlers
         async with contextlib.AsyncExitStack() as stack:
             if test_control is not None:
-                from broker.node.testing.channel import serve_test_control
-
                 await stack.enter_async_context(serve_test_control(node.parts, test_control))
             side_tasks = [reload(node, sighup)]
             if notify is not None:

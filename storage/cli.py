@@ -7,17 +7,33 @@ from __future__ import annotations
 
 import sys
 import time
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
 from ottla.cli.options.common import BootstrapOption, JsonOption
 from ottla.cli.terminal.output import fail, flush, print_json, print_table, say, write
 from ottla.core.errors import ConfigError, OttlaError
-
-if TYPE_CHECKING:
-    from storage.inspection.selection import LogFolder, LogSelection
-    from storage.vfs import Vfs
+lazy from ottla.cli.options import common
+lazy from ottla.client.producer import Producer
+lazy from ottla.client.settings.target import find_target
+lazy from storage.archive.stores import open_store
+lazy from storage.directories.journal_view import with_journals
+lazy from storage.inspection import show
+lazy from storage.inspection.archive_dump import dump_archive
+lazy from storage.inspection.check_inputs import CheckOptions
+lazy from storage.inspection.committed import committed_records
+lazy from storage.inspection.compare import (
+    compare_replicas,
+    group_all_together,
+    group_by_name,
+    group_by_topic_id,
+)
+lazy from storage.inspection.directory_check import check_directories
+lazy from storage.inspection.dump import DumpError, dump_file, limit_rows
+lazy from storage.inspection.rows import dump_checkpoints, row_json, row_text
+lazy from storage.inspection.selection import LogFolder, LogSelection, select_logs
+lazy from storage.vfs import OsVfs, Vfs
 
 app = typer.Typer(no_args_is_help=True)
 
@@ -85,17 +101,6 @@ def verify(
 
       ottla log verify .ottla/node-1/log/orders-0 --json
     """
-    from storage.inspection import show
-    from storage.inspection.check_inputs import CheckOptions
-    from storage.inspection.compare import (
-        compare_replicas,
-        group_all_together,
-        group_by_name,
-        group_by_topic_id,
-    )
-    from storage.inspection.directory_check import check_directories
-    from storage.inspection.selection import select_logs
-
     vfs = _files_with_journals()
     try:
         selections = select_logs(vfs, paths)
@@ -219,9 +224,6 @@ def dump(
 
       ottla log dump --archive s3://backups/ottla --records orders-0
     """
-    from storage.inspection.dump import dump_file, limit_rows
-    from storage.inspection.rows import dump_checkpoints, row_json, row_text
-
     if archive is None and (point is not None or cluster_id is not None):
         raise typer.BadParameter("--point and --cluster-id need --archive")
     if archive is not None and checkpoints:
@@ -231,9 +233,6 @@ def dump(
     for path in paths:
         try:
             if archive is not None:
-                from storage.archive.stores import open_store
-                from storage.inspection.archive_dump import dump_archive
-
                 rows = dump_archive(
                     open_store(archive),
                     path,
@@ -291,12 +290,6 @@ def replay(
 
       ottla log replay .ottla/node-1/log/orders-0.*-diverged --to orders-recovered --partition 0
     """
-    from ottla.cli.options import common
-    from ottla.client.producer import Producer
-    from ottla.client.settings.target import find_target
-    from storage.inspection.committed import committed_records
-    from storage.inspection.dump import DumpError
-
     target = find_target(bootstrap)
     with common.admin(target) as admin:
         admin.describe_topic(to)
@@ -327,9 +320,6 @@ def replay(
 
 def _files_with_journals() -> Vfs:
     """Return the file system, with the records that a power cut has left only in a journal."""
-    from storage.directories.journal_view import with_journals
-    from storage.vfs import OsVfs
-
     return with_journals(OsVfs())
 
 

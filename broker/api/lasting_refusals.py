@@ -13,17 +13,15 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterator
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from ottla.core.errors import ErrorCode
 from ottla.core.health.problems import Problem, ProblemKind, named
 from ottla.core.health.steps import Action, Step, command_step, manual_step
 from ottla.protocol.api import ApiKey
-
-if TYPE_CHECKING:
-    from broker.api.handlers.services import BrokerServices
-    from controller.metadata.state import PartitionMetadata
-    from storage.process.measures import ErrorSubject
+lazy from broker.api.handlers.services import BrokerServices
+lazy from controller.metadata.state import PartitionMetadata
+lazy from storage.process.measures import ErrorSubject
 
 REPORTED_AFTER_MS: Final = 60_000
 REFUSAL_ENDS_AFTER_MS: Final = 20_000

@@ -20,7 +20,7 @@ must wait for the archive raises `DataNotAvailableYet`, and its caller repeats t
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.archive.remedies import ABANDON_OBJECTS_STEPS
 from broker.archive.selection import wants_backup
@@ -33,15 +33,13 @@ from storage.log.retention import ArchiveRetentionConstraint
 from storage.lookups import DataNotAvailableYet, WaiterCallbacks, wake
 from storage.segments.epochs import LeaderEpochCache
 from storage.segments.transaction_index import AbortedTransaction
-
-if TYPE_CHECKING:
-    from broker.archive.uploads.continuity import LogArchiveComparer
-    from broker.archive.view import CommittedManifestCache
-    from broker.control.metadata_cache import MetadataCache
-    from ottla.core.clock import Clock
-    from storage.generated.archive_pb2 import Partition as Archived
-    from storage.log.log import Log, LogSlice
-    from storage.segments.search import TimestampAndOffset
+lazy from broker.archive.uploads.continuity import LogArchiveComparer
+lazy from broker.archive.view import CommittedManifestCache
+lazy from broker.control.metadata_cache import MetadataCache
+lazy from ottla.core.clock import Clock
+lazy from storage.generated.archive_pb2 import Partition as Archived
+lazy from storage.log.log import Log, LogSlice
+lazy from storage.segments.search import TimestampAndOffset
 
 MANIFEST_WAIT_MS: Final = 1_000
 

@@ -11,7 +11,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Iterable, Iterator
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.archive.manifests.retiring import retired_history_ids
 from broker.archive.membership import list_pins
@@ -24,10 +24,8 @@ from storage.archive.points import list_restore_points
 from storage.archive.store import ArchiveError
 from storage.generated import archive_pb2 as pb
 from storage.process.slicing import Work, paced
-
-if TYPE_CHECKING:
-    from broker.archive.service import Archive
-    from storage.archive.store import Store
+lazy from broker.archive.service import Archive
+lazy from storage.archive.store import Store
 
 LIST_PINS_TIMEOUT_SECONDS: Final = 2.0
 

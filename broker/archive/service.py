@@ -17,7 +17,7 @@ import logging
 import random
 from collections.abc import AsyncIterator, Iterator, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from broker.archive.cuts import CATCH_UP_MS_MAX
 from broker.archive.manifests.coordinator import (
@@ -59,16 +59,14 @@ from storage.archive.store import (
     StoreError,
 )
 from storage.vfs import Buffer
-
-if TYPE_CHECKING:
-    from broker.control.client import ControllerClient
-    from broker.control.metadata_cache import MetadataCache
-    from broker.replication.leader.cold_reads import SliceReader
-    from broker.replication.manager import ReplicaManager
-    from broker.rpc.links import InterBrokerTransport
-    from broker.settings.archive import ArchiveSettings
-    from ottla.core.clock import Clock
-    from storage.generated.archive_pb2 import RestorePoint
+lazy from broker.control.client import ControllerClient
+lazy from broker.control.metadata_cache import MetadataCache
+lazy from broker.replication.leader.cold_reads import SliceReader
+lazy from broker.replication.manager import ReplicaManager
+lazy from broker.rpc.links import InterBrokerTransport
+lazy from broker.settings.archive import ArchiveSettings
+lazy from ottla.core.clock import Clock
+lazy from storage.generated.archive_pb2 import RestorePoint
 
 logger = logging.getLogger(__name__)
 

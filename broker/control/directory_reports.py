@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Sequence
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from controller.generated import metadata_pb2 as pb
 from controller.metadata.state import ReplicaDirectory
@@ -14,11 +14,9 @@ from ottla.core.errors import ProtocolError
 from ottla.core.identifiers import NIL_UUID, Uuid
 from storage.manager.placement import NewReplicaPlacement
 from storage.process.slicing import run_one_step_per_loop_turn, steps_for_each
-
-if TYPE_CHECKING:
-    from broker.control.metadata_cache import MetadataCache, MetadataDelta
-    from storage.log.log import Log
-    from storage.manager.manager import LogManager
+lazy from broker.control.metadata_cache import MetadataCache, MetadataDelta
+lazy from storage.log.log import Log
+lazy from storage.manager.manager import LogManager
 
 logger = logging.getLogger(__name__)
 

@@ -8,18 +8,16 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from controller.generated import control_pb2 as pb
 from ottla.core.identifiers import Uuid
 from storage.process.slicing import run_one_step_per_loop_turn, steps_for_each
 from storage.vfs import UNLIMITED_FREE_BYTES
-
-if TYPE_CHECKING:
-    from broker.control.metadata_cache import MetadataCache
-    from storage.directories.directory import LogDirectory
-    from storage.log.log import Log
-    from storage.manager.manager import LogManager
+lazy from broker.control.metadata_cache import MetadataCache
+lazy from storage.directories.directory import LogDirectory
+lazy from storage.log.log import Log
+lazy from storage.manager.manager import LogManager
 
 LOGS_PER_STEP: Final = 250
 

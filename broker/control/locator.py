@@ -28,7 +28,7 @@ from ottla.core.errors import ConfigError
 from ottla.core.health.problems import Problem, ProblemKind
 from ottla.core.health.steps import Action, manual_step
 
-if TYPE_CHECKING:
+if TYPE_CHECKING:  # only type checkers know this name
     from controller.generated.control_pb2_grpc import ControlAsyncStub
 
 logger = logging.getLogger(__name__)

@@ -9,16 +9,14 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Collection, Iterable
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.control.requests import NewTopic
 from ottla.core.dead_letter_topics import automatic_topic_settings
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import collides_with_audit_topic, topic_name_fault
 from ottla.core.rate_limited_log import RateLimitedLogger
-
-if TYPE_CHECKING:
-    from broker.control.client import ControllerClient
+lazy from broker.control.client import ControllerClient
 
 logger = logging.getLogger(__name__)
 

@@ -18,7 +18,6 @@ import asyncio
 import logging
 from collections import defaultdict
 from functools import partial
-from typing import TYPE_CHECKING
 
 from broker.control.producer_ranges import estimate_producer_id_bound
 from broker.coordinators.groups.requests import FetchRequest
@@ -33,10 +32,8 @@ from storage.archive.manifests import extents_of, read_bytes_at_location, read_m
 from storage.archive.store import DamagedObject, Store
 from storage.generated.archive_pb2 import Manifest, Partition
 from storage.process.slicing import Work, paced
-
-if TYPE_CHECKING:
-    from broker.coordinators.groups.group_coordinator import GroupCoordinator
-    from broker.coordinators.transactions.transaction_coordinator import TransactionCoordinator
+lazy from broker.coordinators.groups.group_coordinator import GroupCoordinator
+lazy from broker.coordinators.transactions.transaction_coordinator import TransactionCoordinator
 
 logger = logging.getLogger(__name__)
 

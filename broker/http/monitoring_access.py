@@ -8,13 +8,11 @@ from __future__ import annotations
 
 import hmac
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.http.routes import HttpRequest
 from broker.ports.addresses import is_loopback
-
-if TYPE_CHECKING:
-    from broker.server.settings import NodeSettings
+lazy from broker.server.settings import NodeSettings
 
 _OWN_HOSTS: Final = ("127.0.0.1", "::1", "::ffff:127.0.0.1")
 """Not all of 127.0.0.0/8, since a service mesh forwards other pods' requests from 127.0.0.6."""

@@ -11,10 +11,9 @@ import json
 import ssl
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final, Protocol
+from typing import Final, Protocol
 
-if TYPE_CHECKING:
-    from starlette.types import Receive, Scope, Send
+lazy from starlette.types import Receive, Scope, Send
 
 CONSOLE_PATH: Final = "/console"
 API_PATH: Final = "/v1"

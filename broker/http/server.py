@@ -28,7 +28,7 @@ import socket
 import ssl
 from collections.abc import Mapping
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.api.network.descriptors import FileDescriptorBudget
 from broker.http.connection_slots import ConnectionSlot, ConnectionSlots
@@ -40,9 +40,8 @@ from broker.ports.listening import BacklogAcceptor, bind_failure_message, hosts_
 from ottla.core.errors import ConfigError
 from ottla.core.system.installed_files import FilesReplaced, require_unchanged_files
 from storage.process.interpreter import compute_in_thread
-
-if TYPE_CHECKING:
-    from broker.http.connection import ConnectionServer
+lazy from broker.http.app import HttpApp
+lazy from broker.http.connection import ConnectionServer
 
 logger = logging.getLogger(__name__)
 
@@ -207,9 +206,6 @@ class HttpServer:
 
     def _build_connection_server(self) -> ConnectionServer:
         require_unchanged_files()
-        from broker.http.app import HttpApp
-        from broker.http.connection import ConnectionServer
-
         limits = HttpLimits(
             HEAD_BYTES_MAX,
             BODY_BYTES_MAX,

@@ -7,25 +7,23 @@ import contextlib
 import json
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
+from broker.control.client import ControllerClient
+from broker.control.metadata_cache import MetadataCache
+from broker.coordinators.groups.group_coordinator import GroupCoordinator
+from broker.mirror.admin import MirrorAdmin
 from broker.mirror.calls import AdminHandler, BrokerHandler, encode_json
+from broker.replication.manager import ReplicaManager
+from broker.replication.remote_ends import RemoteOffsetCache
+from broker.rpc.links import InterBrokerTransport
+from broker.shares.lazy import LazyShareGroups
 from controller.decisions.mirror_commands import link_named
+from ottla.core.clock import Clock
 from ottla.core.errors import ErrorCode, OttlaError, ProtocolError
-
-if TYPE_CHECKING:
-    from broker.control.client import ControllerClient
-    from broker.control.metadata_cache import MetadataCache
-    from broker.coordinators.groups.group_coordinator import GroupCoordinator
-    from broker.mirror.admin import MirrorAdmin
-    from broker.replication.manager import ReplicaManager
-    from broker.replication.remote_ends import RemoteOffsetCache
-    from broker.rpc.links import InterBrokerTransport
-    from broker.shares.lazy import LazyShareGroups
-    from controller.metadata.mirror_state import MirrorLink
-    from controller.metadata.state import ClusterState
-    from ottla.core.clock import Clock
-    from ottla.core.configs.config_changes import ConfigChange
+lazy from controller.metadata.mirror_state import MirrorLink
+lazy from controller.metadata.state import ClusterState
+lazy from ottla.core.configs.config_changes import ConfigChange
 
 CALL_MS_MAX: Final = 10_000
 

@@ -17,7 +17,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Concatenate, Final, cast
+from typing import Concatenate, Final, cast
 
 from broker.mirror.source_network import InterruptibleSockets, ReadOnlyNetwork
 from broker.mirror.source_network import SourceError as SourceError
@@ -43,10 +43,7 @@ from ottla.protocol.api import ApiKey
 from ottla.protocol.message import Message
 from ottla.protocol.messages.metadata_request import MetadataRequest
 from ottla.protocol.messages.metadata_response import MetadataResponse
-
-if TYPE_CHECKING:
-    from controller.metadata.mirror_state import MirrorLink, MirrorSourceCredentials
-
+lazy from controller.metadata.mirror_state import MirrorLink, MirrorSourceCredentials
 
 RETRIES_MS_MAX: Final = 5_000
 _FETCH_VERSION_MIN: Final = 10

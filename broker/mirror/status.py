@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.mirror.differences import NAMES_MAX, Differences
 from ottla.core.health.problems import Problem, ProblemKind, named
@@ -34,10 +34,8 @@ from ottla.protocol.calls.mirror import (
     LinkStatus,
     TopicStatus,
 )
-
-if TYPE_CHECKING:
-    from broker.mirror.calls import AdminCall
-    from broker.mirror.copying.partition_copy import PartitionCopyProgress
+lazy from broker.mirror.calls import AdminCall
+lazy from broker.mirror.copying.partition_copy import PartitionCopyProgress
 
 SOURCE_CONTACT_AGE_MS_MAX: Final = 10_000
 LAG_MS_HIGH: Final = 60_000

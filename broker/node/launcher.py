@@ -63,7 +63,7 @@ def preload_server_modules(*, rare_handlers: bool = True) -> None:
     with cached_dataclasses("node"):
         for name in _PRELOADED_MODULES:
             import_module(name)
-        from broker.api.handlers import load_all_handlers
+        from broker.api.handlers import load_all_handlers  # noqa: PLC0415
     for name in _LAZILY_IMPORTED_MODULES:
         with contextlib.suppress(ImportError):
             import_module(name)

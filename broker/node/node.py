@@ -11,7 +11,7 @@ import contextlib
 import logging
 import time
 from collections.abc import Coroutine, Sequence
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from broker.http.readiness import ProblemLog, health_routes
 from broker.http.server import HttpServer
@@ -25,11 +25,9 @@ from controller.channels import MESSAGE_BYTES_MAX
 from ottla.core.errors import ConfigError
 from ottla.core.system.installed_files import files_at_start
 from storage.process.memory import budget
-
-if TYPE_CHECKING:
-    from broker.node.roles.broker import BrokerRole
-    from broker.node.roles.controller import ControllerRole
-    from controller.quorum.first_users import FirstUsersLoader
+lazy from broker.node.roles.broker import BrokerRole
+lazy from broker.node.roles.controller import ControllerRole
+lazy from controller.quorum.first_users import FirstUsersLoader
 
 logger = logging.getLogger(__name__)
 
@@ -65,12 +63,8 @@ class Node:
         self._broker: BrokerRole | None = None
         self._controller: ControllerRole | None = None
         if settings.identity.is_broker:
-            from broker.node.roles.broker import BrokerRole
-
             self._broker = BrokerRole(self._parts)
         if settings.identity.is_controller:
-            from broker.node.roles.controller import ControllerRole
-
             self._controller = ControllerRole(
                 self._parts, initialize=initialize, join=join, first_users=first_users
             )

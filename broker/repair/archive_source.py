@@ -12,7 +12,6 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterable
-from typing import TYPE_CHECKING
 
 from broker.generated.repair_pb2 import DAMAGED, INTACT, Copy, Read
 from broker.repair.copies import (
@@ -27,11 +26,9 @@ from storage.archive.manifests import read_bytes_at_location, read_message, read
 from storage.archive.seeding import with_derived_producer_ids
 from storage.archive.store import ArchiveError, DamagedObject, Store
 from storage.generated.archive_pb2 import Extent, Manifest, Topic
-
-if TYPE_CHECKING:
-    from broker.archive.view import CommittedManifestCache
-    from controller.metadata.state import TopicRestore
-    from storage.log.log import Log
+lazy from broker.archive.view import CommittedManifestCache
+lazy from controller.metadata.state import TopicRestore
+lazy from storage.log.log import Log
 
 
 async def read_archived(

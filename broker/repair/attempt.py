@@ -15,7 +15,7 @@ import asyncio
 import logging
 from collections.abc import Collection
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.generated.repair_pb2 import DAMAGED, EMPTY, UNAVAILABLE, Copy
 from broker.repair.copies import extract_copy, has_given_up_offsets, is_compaction_gap
@@ -38,10 +38,8 @@ from storage.repair.ranges import (
     read_damaged_bytes,
     repair,
 )
-
-if TYPE_CHECKING:
-    from storage.damage.log_damage import Damage
-    from storage.log.log import Log
+lazy from storage.damage.log_damage import Damage
+lazy from storage.log.log import Log
 
 logger = logging.getLogger(__name__)
 

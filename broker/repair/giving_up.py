@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.generated.repair_pb2 import GiveUp, Offsets, Request
 from broker.repair.attempt import describe_offsets
@@ -17,10 +17,8 @@ from broker.repair.repairer import Repairer
 from broker.repair.sources import RepairSources, SourceResponses
 from ottla.core.errors import ErrorCode, ProtocolError
 from storage.repair.ranges import give_up
-
-if TYPE_CHECKING:
-    from broker.replication.partition import Partition
-    from storage.log.log import Log
+lazy from broker.replication.partition import Partition
+lazy from storage.log.log import Log
 
 FORWARD_TIMEOUT_MS: Final = 60_000
 NOTIFY_TIMEOUT_MS: Final = 15_000

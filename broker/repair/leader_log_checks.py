@@ -12,16 +12,13 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from ottla.core.errors import ProtocolError
 from storage.damage.examining import check_segment_range
 from storage.process.tasks import start_in_group
-
-if TYPE_CHECKING:
-    from broker.replication.compaction import CompactionContext
-    from storage.log.log import Log
-
+lazy from broker.replication.compaction import CompactionContext
+lazy from storage.log.log import Log
 
 BYTES_PER_LOG_CHECK: Final = 4 << 20
 RETRY_MS: Final = 500

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import asyncio
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.generated.repair_pb2 import DAMAGED, MISSING, Copy, Read
 from broker.repair.copies import common_history_end, epoch_ends, extract_copy, unavailable_copy
@@ -20,9 +20,7 @@ from ottla.record.batch import read_header
 from storage.errors import DamagedBatch
 from storage.lookups import run_lookup
 from storage.repair.ranges import may_be_compacted
-
-if TYPE_CHECKING:
-    from storage.log.log import Log, LogSlice
+lazy from storage.log.log import Log, LogSlice
 
 PIECE_BYTES: Final = 1 << 20
 """The largest size of a copy, unless its only batch is larger."""

@@ -11,15 +11,13 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Collection
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.generated.repair_pb2 import DAMAGED, UNAVAILABLE
 from broker.repair.sources import ARCHIVE_SOURCE_ID, RepairSources
-
-if TYPE_CHECKING:
-    from storage.damage.log_damage import Damage
-    from storage.log.log import Log
-    from storage.repair.by_checksum import DamagedBlocks
+lazy from storage.damage.log_damage import Damage
+lazy from storage.log.log import Log
+lazy from storage.repair.by_checksum import DamagedBlocks
 
 RESPONSE_TIMEOUT_MS: Final = 1_000
 """The wait for one response, so that a source that hangs does not delay other ways to repair."""

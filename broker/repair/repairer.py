@@ -11,7 +11,7 @@ import contextlib
 import logging
 from collections import defaultdict
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.repair.attempt import RangeChanged, RepairAttempt, RepairFailure, describe_offsets
 from broker.repair.sources import RepairSources, is_broker
@@ -21,14 +21,12 @@ from ottla.core.backoff import Backoff
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.record.batch import read_header
 from storage.process.tasks import start_in_group
-
-if TYPE_CHECKING:
-    from broker.control.metadata_cache import MetadataCache, MetadataDelta
-    from broker.replication.manager import ReplicaManager
-    from broker.replication.partition import Partition
-    from ottla.core.clock import Clock
-    from storage.damage.log_damage import Damage
-    from storage.log.log import Log
+lazy from broker.control.metadata_cache import MetadataCache, MetadataDelta
+lazy from broker.replication.manager import ReplicaManager
+lazy from broker.replication.partition import Partition
+lazy from ottla.core.clock import Clock
+lazy from storage.damage.log_damage import Damage
+lazy from storage.log.log import Log
 
 logger = logging.getLogger(__name__)
 

@@ -9,7 +9,7 @@ not remove the only intact copy (verifier.py).
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.generated.repair_pb2 import Copy, GiveUp, Offsets, Request
 from broker.repair.giving_up import LostOffsetsReplacer
@@ -22,13 +22,11 @@ from broker.repair.sources import REPLICA_TIMEOUT_MS, RepairSources
 from broker.repair.status import RangeStatus
 from broker.repair.verifier import ReplicaRemovalVerifier, SendRemovalProofs
 from ottla.core.errors import ErrorCode, ProtocolError
-
-if TYPE_CHECKING:
-    from broker.archive.view import CommittedManifestCache
-    from broker.control.metadata_cache import MetadataCache
-    from broker.replication.manager import ReplicaManager
-    from broker.rpc.links import InterBrokerTransport
-    from ottla.core.clock import Clock
+lazy from broker.archive.view import CommittedManifestCache
+lazy from broker.control.metadata_cache import MetadataCache
+lazy from broker.replication.manager import ReplicaManager
+lazy from broker.rpc.links import InterBrokerTransport
+lazy from ottla.core.clock import Clock
 
 CONCURRENT_READS_MAX: Final = 4
 """How many copies this broker reads for others at a time."""

@@ -13,7 +13,8 @@ import contextlib
 from collections.abc import Iterator
 from dataclasses import dataclass
 from itertools import takewhile
-from typing import TYPE_CHECKING, Final
+from typing import Final
+lazy from collections.abc import Awaitable, Callable
 
 from google.protobuf.message import Error as MessageError
 
@@ -38,15 +39,11 @@ from storage.repair.set_aside_extent import (
     read_extent,
     write_keep_marker,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
-    from broker.control.metadata_cache import MetadataCache
-    from broker.replication.partition import Partition
-    from broker.rpc.links import InterBrokerTransport
-    from storage.manager.manager import LogManager
-    from storage.manager.unused_folders import UnusedFolder
+lazy from broker.control.metadata_cache import MetadataCache
+lazy from broker.replication.partition import Partition
+lazy from broker.rpc.links import InterBrokerTransport
+lazy from storage.manager.manager import LogManager
+lazy from storage.manager.unused_folders import UnusedFolder
 
 REVIEW_INTERVAL_MS: Final = 5_000
 PIECES_PER_REVIEW: Final = 50

@@ -9,18 +9,15 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
 
 from broker.generated.repair_pb2 import INTACT, UNAVAILABLE, Copy, Read
 from broker.repair.copies import best_copy, missing_copy
 from broker.repair.log_source import PIECE_BYTES
 from storage.names import STRAY_FOLDER_SUFFIX
 from storage.repair.set_aside import intact_batches, set_aside_folders
-
-if TYPE_CHECKING:
-    from ottla.core.identifiers import Uuid
-    from ottla.record.batch import BatchHeader
-    from storage.manager.manager import LogManager
+lazy from ottla.core.identifiers import Uuid
+lazy from ottla.record.batch import BatchHeader
+lazy from storage.manager.manager import LogManager
 
 
 class SetAsideSource:

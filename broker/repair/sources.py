@@ -12,7 +12,7 @@ import asyncio
 import contextlib
 from collections.abc import Collection
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from google.protobuf.message import DecodeError as MessageError
 
@@ -31,13 +31,12 @@ from broker.rpc.links import InterBrokerTransport, call_with_idle_timeout
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 from storage.manifest.deletions import CompactionProgress
 from storage.repair.ranges import may_be_compacted, read_damaged_bytes
-
-if TYPE_CHECKING:
-    from broker.archive.view import CommittedManifestCache
-    from broker.control.metadata_cache import MetadataCache
-    from broker.repair.set_aside_source import SetAsideSource
-    from storage.damage.log_damage import Damage
-    from storage.log.log import Log
+lazy from broker.archive.view import CommittedManifestCache
+lazy from broker.control.metadata_cache import MetadataCache
+lazy from broker.repair.archive_source import read_archived
+lazy from broker.repair.set_aside_source import SetAsideSource
+lazy from storage.damage.log_damage import Damage
+lazy from storage.log.log import Log
 
 ARCHIVE_SOURCE_ID: Final = -1
 SET_ASIDE_SOURCE_ID: Final = -2
@@ -233,8 +232,6 @@ class RepairSources:
     async def _read(self, source: int, log: Log, read: Read, *, allows_gaps: bool) -> Copy:
         try:
             if source == ARCHIVE_SOURCE_ID and self._archive is not None:
-                from broker.repair.archive_source import read_archived
-
                 restore = self._metadata.state.restores.get(log.topic_id)
                 async with asyncio.timeout(ARCHIVE_TIMEOUT_MS / 1000):
                     copy = await read_archived(

@@ -14,7 +14,7 @@ import contextlib
 import logging
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from itertools import islice
-from typing import TYPE_CHECKING, Final, TypeAlias
+from typing import Final, TypeAlias
 
 from broker.generated.repair_pb2 import Offsets, Request
 from broker.repair.repairer import Repairer
@@ -32,14 +32,12 @@ from storage.process.tasks import start_in_group
 from storage.repair.removed_files import has_all_files
 from storage.scrubbing.limits import PIECE_BYTES_MIN
 from storage.scrubbing.pieces import repair_log_folder_files, scrub_piece
-
-if TYPE_CHECKING:
-    from broker.control.metadata_cache import MetadataCache, MetadataDelta
-    from broker.replication.logs.replica_logs import PartitionKey
-    from broker.replication.manager import ReplicaManager
-    from broker.replication.partition import Partition
-    from ottla.core.clock import Clock
-    from storage.log.log import Log
+lazy from broker.control.metadata_cache import MetadataCache, MetadataDelta
+lazy from broker.replication.logs.replica_logs import PartitionKey
+lazy from broker.replication.manager import ReplicaManager
+lazy from broker.replication.partition import Partition
+lazy from ottla.core.clock import Clock
+lazy from storage.log.log import Log
 
 logger = logging.getLogger(__name__)
 

@@ -12,7 +12,7 @@ import logging
 from collections.abc import Callable, Iterable
 from dataclasses import replace
 from itertools import islice
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.control.metadata_cache import MetadataCache, MetadataDelta
 from broker.replication.follower.follower_stream import FollowerStreams
@@ -37,10 +37,8 @@ from ottla.core.levels import Level
 from storage.config import LogConfig
 from storage.process.long_lived import GcFreezer
 from storage.process.slicing import Steps, run_steps_without_pausing, steps_for_each
-
-if TYPE_CHECKING:
-    from storage.log.log import Log
-    from storage.manager.manager import LogManager
+lazy from storage.log.log import Log
+lazy from storage.manager.manager import LogManager
 
 logger = logging.getLogger(__name__)
 

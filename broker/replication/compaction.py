@@ -32,7 +32,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from broker.control.metadata_cache import MetadataCache
 from broker.replication.feed import ReplicaFeed
@@ -48,9 +48,7 @@ from storage.manifest.deletions import (
     RemovedTombstones,
     TombstoneRemovalLimits,
 )
-
-if TYPE_CHECKING:
-    from storage.log.log import Log
+lazy from storage.log.log import Log
 
 DISCONNECTED_FOLLOWER_WAIT_MS: Final = 600_000
 """If a follower disconnects while copying a log, the leader keeps tombstones for it up to this

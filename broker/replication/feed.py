@@ -15,16 +15,14 @@ from bisect import bisect_right
 from collections import deque
 from collections.abc import Callable
 from operator import attrgetter, itemgetter
-from typing import TYPE_CHECKING, Any, Protocol, TypeAlias
+from typing import Any, Protocol, TypeAlias
 
 from broker.replication.stream.frames import Buffer
 from ottla.core.errors import ErrorCode
 from ottla.record.batch import CONTROL_BIT, HEADER_SIZE
 from storage.segments.slices import SKIP_CRC_AFTER_APPEND_MS
-
-if TYPE_CHECKING:
-    from storage.log.log import Log, LogSlice
-    from storage.manifest.deletions import TombstoneRemovalLimits
+lazy from storage.log.log import Log, LogSlice
+lazy from storage.manifest.deletions import TombstoneRemovalLimits
 
 PARTITION_CACHE_BYTES_MAX = 4 * 1024 * 1024
 RECENT_BATCH_BYTES_MAX = 32 * 1024

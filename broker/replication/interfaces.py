@@ -5,18 +5,16 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 
 from broker.replication.state.progress import PartitionView
 from controller.metadata.state import PartitionMetadata
 from ottla.core.identifiers import Uuid
-
-if TYPE_CHECKING:
-    from storage.log.log import Log, LogSlice
-    from storage.log.retention import ArchiveRetentionConstraint
-    from storage.segments.epochs import LeaderEpochCache
-    from storage.segments.search import TimestampAndOffset
-    from storage.segments.transaction_index import AbortedTransaction
+lazy from storage.log.log import Log, LogSlice
+lazy from storage.log.retention import ArchiveRetentionConstraint
+lazy from storage.segments.epochs import LeaderEpochCache
+lazy from storage.segments.search import TimestampAndOffset
+lazy from storage.segments.transaction_index import AbortedTransaction
 
 ConsumerVisibleOffsets = tuple[int, int, int]
 """The high watermark, the last stable offset and the log start offset."""

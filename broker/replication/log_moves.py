@@ -12,7 +12,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable, Iterator
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.replication.logs.replica_logs import PartitionKey
 from broker.replication.throttle import Throttle, zero_rate_problems
@@ -29,12 +29,10 @@ from storage.manager.moving import prepare_copy_to_replace_log
 from storage.manager.pending_moves import PendingMove
 from storage.manifest.trust import LogTrust
 from storage.names import LOG_SUFFIX
-
-if TYPE_CHECKING:
-    from broker.replication.partition import Partition
-    from storage.directories.directory import LogDirectory
-    from storage.log.log import Log, LogSlice
-    from storage.manager.manager import LogManager
+lazy from broker.replication.partition import Partition
+lazy from storage.directories.directory import LogDirectory
+lazy from storage.log.log import Log, LogSlice
+lazy from storage.manager.manager import LogManager
 
 logger = logging.getLogger(__name__)
 

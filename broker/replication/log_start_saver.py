@@ -4,11 +4,9 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from typing import TYPE_CHECKING
 
-if TYPE_CHECKING:
-    from broker.replication.partition import Partition
-    from storage.manager.manager import LogManager
+lazy from broker.replication.partition import Partition
+lazy from storage.manager.manager import LogManager
 
 RETRY_MS = 1_000
 

@@ -12,7 +12,6 @@ import random
 import ssl
 from collections.abc import Callable, Coroutine, Iterator, Mapping, Sequence
 from itertools import count
-from typing import TYPE_CHECKING
 
 from broker.control.metadata_cache import MetadataCache
 from broker.control.requests import LogEndPosition, ReplicaState
@@ -57,10 +56,8 @@ from storage.config import LogConfig
 from storage.damage.log_damage import Damage
 from storage.manifest.deletions import KEEP_ALL_TOMBSTONES, TombstoneRemovalLimits
 from storage.process.tasks import start_in_group
-
-if TYPE_CHECKING:
-    from storage.log.log import Log
-    from storage.manager.manager import LogManager
+lazy from storage.log.log import Log
+lazy from storage.manager.manager import LogManager
 
 logger = logging.getLogger(__name__)
 

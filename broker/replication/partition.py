@@ -13,7 +13,8 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from functools import partial
-from typing import TYPE_CHECKING, NoReturn, Protocol
+from typing import NoReturn, Protocol
+lazy from collections.abc import Callable, Iterable, Mapping, Sequence
 
 from broker.replication.compaction import CompactionContext, ReplicaCompaction
 from broker.replication.feed import BatchCacheBudget, ReplicaFeed
@@ -61,14 +62,10 @@ from ottla.record.control import end_transaction_batch
 from storage.lookups import DataNotAvailableYet
 from storage.manifest.trust import LogTrust
 from storage.process.slicing import no_pauses
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Mapping, Sequence
-
-    from controller.metadata.state import PartitionMetadata
-    from storage.damage.log_damage import Damage
-    from storage.log.log import AppendResult, Log, LogSlice
-    from storage.log.message_rules import PreparedBatch
+lazy from controller.metadata.state import PartitionMetadata
+lazy from storage.damage.log_damage import Damage
+lazy from storage.log.log import AppendResult, Log, LogSlice
+lazy from storage.log.message_rules import PreparedBatch
 
 
 class PartitionHost(ViewHost, Protocol):

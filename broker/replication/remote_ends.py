@@ -20,10 +20,10 @@ from broker.generated.high_watermarks_pb2_grpc import (
 )
 from broker.rpc.channels import ClusterStateSource, InternalChannels
 from ottla.core.health.gaps import Gaps
+lazy from broker.replication.replica.consumer_view import ConsumerView
 
-if TYPE_CHECKING:
+if TYPE_CHECKING:  # only type checkers know this name
     from broker.generated.high_watermarks_pb2_grpc import HighWatermarksAsyncStub
-    from broker.replication.replica.consumer_view import ConsumerView
 
 logger = logging.getLogger(__name__)
 

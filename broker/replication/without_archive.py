@@ -8,7 +8,6 @@ records on its own disks. Requests for records in object storage get a retriable
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from typing import TYPE_CHECKING
 
 from controller.metadata.state import TOPIC
 from ottla.core.configs.topic_configs import is_tiered
@@ -16,11 +15,9 @@ from ottla.core.health.problems import Problem, ProblemKind, named
 from ottla.core.health.steps import Action, manual_step
 from storage.log.retention import ArchiveRetentionConstraint
 from storage.lookups import DataNotAvailableYet
-
-if TYPE_CHECKING:
-    from broker.control.metadata_cache import MetadataCache
-    from storage.log.log import Log, LogSlice
-    from storage.segments.search import TimestampAndOffset
+lazy from broker.control.metadata_cache import MetadataCache
+lazy from storage.log.log import Log, LogSlice
+lazy from storage.segments.search import TimestampAndOffset
 
 
 class NoRemoteTier:

@@ -30,10 +30,17 @@ from controller.quorum.tls import PemContents, QuorumTls
 from ottla.client.settings.pem_files import pair_fault
 from ottla.core.certificates.names import identity
 from ottla.core.errors import ConfigError
+lazy from broker.rpc.own_certificate import (
+    CertificateRequirements,
+    certificate_dns_names,
+    grpc_chain_rejection_reason,
+    why_unusable,
+)
+lazy from broker.tls.chains import certificates_in, to_der
+lazy from broker.tls.revocation import CertificateId
 
-if TYPE_CHECKING:
+if TYPE_CHECKING:  # `dataclass` would resolve a lazy name
     from broker.tls.chains import TrustedAuthorities
-    from broker.tls.revocation import CertificateId
 
 
 def _read_pem_files(settings: NodeTlsSettings) -> PemContents | None:
@@ -152,7 +159,7 @@ def _load(
     tries_grpc: bool,
 ) -> tuple[NodeTls, float | None]:
     """Read and check the files. Return the TLS state, and the Unix time at which it expires."""
-    from broker.tls.chains import TrustedAuthorities
+    from broker.tls.chains import TrustedAuthorities  # noqa: PLC0415
 
     pem = _read_pem_files(settings)
     listening, dialling = server_tls_context(settings), client_tls_context(settings)
@@ -188,9 +195,6 @@ def _why_unusable(
     revocations: RevocationListMonitor | None,
 ) -> str | None:
     """Return why nodes cannot use this node's certificate, or None if they can."""
-    from broker.rpc.own_certificate import CertificateRequirements, why_unusable
-    from broker.tls.chains import certificates_in, to_der
-
     path = authorities.path(certificates_in(pem.certificate))
     needs = None
     if node is not None:
@@ -207,8 +211,6 @@ def _why_unusable(
 
 
 def _grpc_refusal(settings: NodeTlsSettings, pem: PemContents, host: str) -> str | None:
-    from broker.rpc.own_certificate import grpc_chain_rejection_reason
-
     serving = basic_server_context(settings.certificate or "", settings.key, None)
     is_accepted = verification_failure(serving, settings.authority or "", host) is None
     # If OpenSSL rejects the certificate too, `_peer_rejection_reasons` reports that.
@@ -219,8 +221,7 @@ def _peer_rejection_reasons(
     certificate: str, key: str, authority: str, node: LocalNode | None
 ) -> list[str]:
     """Return why other nodes would refuse this node, if they have the same file of authorities."""
-    from broker.rpc.own_certificate import certificate_dns_names
-    from broker.tls.chains import TrustedAuthorities, certificates_in, to_der
+    from broker.tls.chains import TrustedAuthorities, certificates_in, to_der  # noqa: PLC0415
 
     if node is None:
         return []
@@ -285,8 +286,6 @@ class _QuorumCallerChecks:
 
     def fault(self, shown: bytes) -> str | None:
         """Return why the caller is refused, or None."""
-        from broker.tls.chains import certificates_in, to_der
-
         authorities = self._tls.current().authorities
         assert authorities is not None
         chain = certificates_in(shown)
@@ -305,8 +304,6 @@ class _QuorumCallerChecks:
         return None if self._revocations is None else self._revocations.fault(self._ids(shown))
 
     def _read_certificate_ids(self, shown: bytes) -> tuple[CertificateId, ...]:
-        from broker.tls.chains import certificates_in, to_der
-
         authorities = self._tls.current().authorities
         assert authorities is not None
         assert self._revocations is not None

@@ -12,17 +12,15 @@ import asyncio
 import contextvars
 import logging
 from functools import cached_property, partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.schemas.leader import value_of
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.schemas.state import SKIPPED_KEPT_MAX, RegistryState
 from storage.process.slicing import for_each_in_slices
-
-if TYPE_CHECKING:
-    from broker.generated.gateway_pb2 import SchemaRecord
-    from broker.schemas.store import SchemaStore
-    from broker.schemas.validation import SchemaValidator
+lazy from broker.generated.gateway_pb2 import SchemaRecord
+lazy from broker.schemas.store import SchemaStore
+lazy from broker.schemas.validation import SchemaValidator
 
 logger = logging.getLogger(__name__)
 
@@ -67,8 +65,6 @@ class SchemasTopicReplayer:
     @cached_property
     def validator(self) -> SchemaValidator:
         """The validator that checks the batches of topics that demand a schema."""
-        from broker.schemas.validation import SchemaValidator
-
         return SchemaValidator(self)
 
     def close(self) -> None:

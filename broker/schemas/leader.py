@@ -19,19 +19,17 @@ import asyncio
 import contextlib
 import struct
 from collections.abc import Awaitable, Callable, Sequence
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.generated.gateway_pb2 import SchemaRecord, SchemasRequest, SchemasResponse
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 from ottla.record.batch import iter_headers, iter_records
 from ottla.record.build import build_batch
-
-if TYPE_CHECKING:
-    from broker.replication.partition import Partition
-    from ottla.core.clock import Clock
-    from ottla.core.identifiers import Uuid
-    from storage.segments.slices import LogSlice
-    from storage.segments.transaction_index import AbortedTransaction
+lazy from broker.replication.partition import Partition
+lazy from ottla.core.clock import Clock
+lazy from ottla.core.identifiers import Uuid
+lazy from storage.segments.slices import LogSlice
+lazy from storage.segments.transaction_index import AbortedTransaction
 
 READ_RESPONSE_TARGET_BYTES: Final = 256 * 1024
 """A response ends with the batch that reaches this size."""

@@ -14,7 +14,7 @@ import asyncio
 import contextlib
 import math
 from collections.abc import Awaitable, Callable, Collection, Sequence
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.control.errors import ClientLeft
 from broker.control.requests import NewTopic
@@ -32,14 +32,12 @@ from ottla.core.configs.config_changes import ConfigChange, ConfigOperation
 from ottla.core.configs.topic_configs import BACKUP_ENABLE
 from ottla.core.errors import ErrorCode, ProtocolError
 from storage.process.slicing import Work, paced
-
-if TYPE_CHECKING:
-    from broker.confirmation.confirmation import Confirmation
-    from broker.control.client import ControllerClient
-    from broker.control.metadata_cache import MetadataCache
-    from broker.coordinators.groups.group_coordinator import GroupCoordinator
-    from broker.replication.manager import ReplicaManager
-    from ottla.core.clock import Clock
+lazy from broker.confirmation.confirmation import Confirmation
+lazy from broker.control.client import ControllerClient
+lazy from broker.control.metadata_cache import MetadataCache
+lazy from broker.coordinators.groups.group_coordinator import GroupCoordinator
+lazy from broker.replication.manager import ReplicaManager
+lazy from ottla.core.clock import Clock
 
 CALL_SECONDS_MAX: Final = 15.0
 """The time limit of a read or an append, including its retries.

@@ -17,7 +17,6 @@ import random
 from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING
 
 from broker.api.audit.audit_queue import AuditQueue
 from broker.api.audit.history import ChangeHistory
@@ -87,12 +86,16 @@ from ottla.core.system.operating_system import elapsed_ms
 from storage.compaction.compactor import Compactor
 from storage.manager.manager import LogManager
 from storage.vfs import OsVfs
-
-if TYPE_CHECKING:
-    from broker.api.audit.audit import Audit
-    from broker.api.telemetry.receiver import TelemetryReceiver
-    from broker.archive.service import Archive
-    from broker.mirror.service import MirrorService
+lazy from broker.api.audit.audit import Audit, open_audit
+lazy from broker.api.configs.group_bounds import GroupBounds
+lazy from broker.api.telemetry.receiver import TelemetryReceiver
+lazy from broker.archive.restore.restoring import RestoreDependencies
+lazy from broker.archive.service import Archive
+lazy from broker.coordinators.restoring import RestoredCoordinators
+lazy from broker.mirror.admin import MirrorAdmin
+lazy from broker.mirror.context import MirrorContext
+lazy from broker.mirror.service import MirrorService
+lazy from storage.archive.stores import open_store
 
 
 class Broker:
@@ -371,8 +374,6 @@ class Broker:
                 topic.write, lambda: finalized_level(cache.state), clock, node_id, count_file
             )
         elif topic is not None or settings.audit.file is not None:
-            from broker.api.audit.audit import open_audit
-
             self.audit = open_audit(settings.audit, clock, node_id, topic)
         serve = _refuse_audit_entries if topic is None else topic.serve
         self.link_services += (InterBrokerCallService("AuditEntries", node_id, cluster_id, serve),)
@@ -422,11 +423,6 @@ class Broker:
                 InterBrokerCallService("Archiving", node_id, cluster_id, _refuse_archive_request),
             )
             return None
-        from broker.archive.restore.restoring import RestoreDependencies
-        from broker.archive.service import Archive
-        from broker.coordinators.restoring import RestoredCoordinators
-        from storage.archive.stores import open_store
-
         links = BrokerLinks("Archiving", node_id, cluster_id, cache, lambda: tls.current().dialling)
         reads = ThreadedSliceReader()
         self._archive_parts = (links, reads)
@@ -500,11 +496,6 @@ class Broker:
         )
 
         def create() -> MirrorService:
-            from broker.api.configs.group_bounds import GroupBounds
-            from broker.mirror.admin import MirrorAdmin
-            from broker.mirror.context import MirrorContext
-            from broker.mirror.service import MirrorService
-
             context = MirrorContext(
                 node_id=node_id,
                 cluster_id=cluster_id,
@@ -663,8 +654,6 @@ def _open_telemetry(
     """Create the receiver of client metrics, or return None if no HTTP listener can show them."""
     if settings.addresses.http() is None:
         return None
-    from broker.api.telemetry.receiver import TelemetryReceiver
-
     return TelemetryReceiver(cache, clock, bytes_max=settings.telemetry.bytes_max)
 
 

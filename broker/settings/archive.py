@@ -6,6 +6,8 @@ from dataclasses import dataclass
 
 from ottla.core.errors import ConfigError
 from storage.process.setting_fields import NO_PREREQUISITE, setting
+lazy from storage.archive.store import ArchiveError
+lazy from storage.archive.urls import parse_url
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,9 +58,6 @@ class ArchiveSettings:
         if not self.url:  # `${NAME:-}` in a compose file sets a variable to nothing
             object.__setattr__(self, "url", None)
             return
-        from storage.archive.store import ArchiveError
-        from storage.archive.urls import parse_url
-
         try:
             parse_url(self.url)
         except ArchiveError as error:

@@ -8,16 +8,14 @@ start. Only the group's coordinator knows of that partition, so it reports that 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from typing import TYPE_CHECKING, NamedTuple, cast
+from typing import NamedTuple, cast
 
 from broker.shares.state.interfaces import ShareState
-
-if TYPE_CHECKING:
-    from broker.coordinators.groups.machine import GroupStateMachine
-    from broker.replication.remote_ends import OffsetReport
-    from broker.shares.groups.group import ShareGroup
-    from broker.shares.state.machine import ShareCoordinatorMachine
-    from controller.metadata.state import ClusterState
+lazy from broker.coordinators.groups.machine import GroupStateMachine
+lazy from broker.replication.remote_ends import OffsetReport
+lazy from broker.shares.groups.group import ShareGroup
+lazy from broker.shares.state.machine import ShareCoordinatorMachine
+lazy from controller.metadata.state import ClusterState
 
 
 class SharePosition(NamedTuple):

@@ -11,15 +11,16 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from broker.coordinators.groups.all_kinds import register_kind
+lazy from broker.coordinators.groups.group_coordinator import GroupCoordinator
+lazy from broker.shares.delivery.loaded import LoadedSharePartitions
+lazy from broker.shares.groups.kind import ShareGroupKind
+lazy from broker.shares.groups.share_groups import ShareGroups
 
-if TYPE_CHECKING:
+if TYPE_CHECKING:  # `dataclass` would resolve a lazy name
     from broker.control.metadata_cache import MetadataCache
-    from broker.coordinators.groups.group_coordinator import GroupCoordinator
     from broker.replication.manager import ReplicaManager
     from broker.shares.delivery.leader import ShareLeader
     from broker.shares.delivery.settings import ShareSettings
-    from broker.shares.groups.kind import ShareGroupKind
-    from broker.shares.groups.share_groups import ShareGroups
     from broker.shares.state.interfaces import DeadLetters, ShareStates
     from ottla.core.clock import Clock
 
@@ -38,8 +39,7 @@ class LazyShareLeader:
 
     def open(self) -> ShareLeader:
         if self.opened is None:
-            from broker.shares.delivery.leader import ShareLeader
-            from broker.shares.delivery.loaded import LoadedSharePartitions
+            from broker.shares.delivery.leader import ShareLeader  # noqa: PLC0415
 
             partitions = LoadedSharePartitions(
                 self.replicas,
@@ -62,8 +62,6 @@ class LazyShareLeader:
 
 
 def load_share_kind() -> type[ShareGroupKind]:
-    from broker.shares.groups.kind import ShareGroupKind
-
     return ShareGroupKind
 
 
@@ -83,8 +81,6 @@ class LazyShareGroups:
     def open(self) -> ShareGroups:
         """Return the `ShareGroups`, which are created at the first call."""
         if self._opened is None:
-            from broker.shares.groups.share_groups import ShareGroups
-
             self._opened = ShareGroups(self._groups, self._states)
         return self._opened
 

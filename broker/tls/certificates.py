@@ -20,6 +20,7 @@ from broker.tls.files import converted_certificates, load_authorities, load_cert
 from ottla.core.errors import ConfigError
 from ottla.core.health.problems import Problem, ProblemKind
 from ottla.core.health.steps import Action, manual_step
+lazy from broker.tls.chains import certificates_in, issuer_chain
 
 logger = logging.getLogger(__name__)
 
@@ -253,8 +254,6 @@ def expiry_timestamp(
     `certificate` is the certificate's file, and `authority` a file with more authorities. Python's
     ssl shows the dates of a certificate only to a peer, so this runs a TLS handshake in memory.
     """
-    from broker.tls.chains import certificates_in, issuer_chain
-
     dialing = client_context_trusting(certificate)
     dialing.check_hostname = False
     dialing.verify_flags |= _X509_NO_CHECK_TIME_FLAG

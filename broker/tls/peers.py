@@ -20,15 +20,13 @@ import time
 import weakref
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
+lazy import asyncio
 
 from broker.tls.certificates import ReloadingPemValue
 from broker.tls.files import load_authorities
-
-if TYPE_CHECKING:
-    import asyncio
-
-    from broker.tls.revocation import CertificateId, RevocationList
+lazy from broker.tls import revocation
+lazy from broker.tls.revocation import CertificateId, RevocationList
 
 logger = logging.getLogger(__name__)
 
@@ -45,8 +43,6 @@ class RevocationListMonitor:
     """
 
     def __init__(self, purpose: str, setting: str, path: str, authority: str) -> None:
-        from broker.tls import revocation
-
         def load() -> tuple[RevocationList, None]:
             revocation_list = revocation.read_revocation_list(setting, path, authority)
             if self._is_running:

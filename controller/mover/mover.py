@@ -13,7 +13,7 @@ import logging
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from functools import partial
 from importlib import import_module
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from controller.active.active_controller import PROPOSAL_TIMEOUT_MS, ActiveController
 from controller.active.sessions import Sessions
@@ -32,9 +32,9 @@ from ottla.core.health.problems import Problem, ProblemKind
 from ottla.core.health.steps import Action, manual_step
 from ottla.protocol.calls.healing import HealingStatus, Obstacle
 from storage.process.interpreter import compute_in_thread
-
-if TYPE_CHECKING:
-    from controller.mover.rounds import RoundOutcome
+lazy from controller.mover.disks import DiskReports
+lazy from controller.mover.requests import add_directories
+lazy from controller.mover.rounds import RoundOutcome, decide_round
 
 logger = logging.getLogger(__name__)
 
@@ -209,8 +209,6 @@ class Mover:
         `stated` contains the goals that an operator sets in this round. Raises ProtocolError or
         ProposalOutcomeUnknown.
         """
-        from controller.mover.rounds import decide_round
-
         async with self._planning_lock:
             state, history = self.state.copy(), self._history.copy()
             decide = partial(decide_round, state, self.reports(), self._policy(), history)
@@ -283,9 +281,6 @@ class Mover:
         if not has_choice:
             return
         await compute_in_thread(partial(import_module, "controller.mover.requests"))
-        from controller.mover.disks import DiskReports
-        from controller.mover.requests import add_directories
-
         await self.refresh_disk_reports(min(timeout_ms // 4, DISK_REPORT_WAIT_MS_MAX))
         state, reports = self.state.copy(), self.reports()
         await compute_in_thread(lambda: add_directories(state, DiskReports(reports), command))

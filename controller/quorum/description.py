@@ -2,13 +2,9 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from controller.quorum.metadata_log import QuorumDescription, QuorumReplica
 from ottla.core.identifiers import Uuid
-
-if TYPE_CHECKING:
-    from controller.quorum.engine import RaftEngine
+lazy from controller.quorum.engine import RaftEngine
 
 
 def describe_quorum(engine: RaftEngine) -> QuorumDescription:

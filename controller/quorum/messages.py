@@ -10,16 +10,14 @@ The names are those of the Raft paper, and of the Raft thesis for PreVote (9.6) 
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Protocol, TypeAlias, assert_never
+from typing import Protocol, TypeAlias, assert_never
 
 from controller.decisions.upgrades import THIS_RELEASE
 from controller.generated import raft_pb2
 from ottla.core.addresses import Address
 from ottla.core.errors import DecodeError
 from ottla.core.identifiers import NIL_UUID, Uuid
-
-if TYPE_CHECKING:
-    from controller.quorum.raft_log import Entry
+lazy from controller.quorum.raft_log import Entry
 
 PROTOCOL_VERSION = 1
 HELLO_METADATA_KEY = "ottla-hello-bin"  # metadata of the call: raft_pb2.Hello

@@ -21,7 +21,7 @@ from storage.archive.store import ListedObject, MissingObject, StoreError
 from storage.archive.urls import Bucket, check_key
 from storage.vfs import Buffer
 
-if TYPE_CHECKING:
+if TYPE_CHECKING:  # only type checkers know this name
     from obstore import GetOptions
 
 CALL_SECONDS_MAX: Final = 30.0

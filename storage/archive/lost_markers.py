@@ -11,14 +11,11 @@ commit would include its aborted records.
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING
 
 from ottla.record.batch import patch_offset_and_epoch
 from ottla.record.control import end_transaction_batch
 from storage.generated.archive_pb2 import Extent
-
-if TYPE_CHECKING:
-    from storage.log.log import Log
+lazy from storage.log.log import Log
 
 
 def lost_abort_markers(

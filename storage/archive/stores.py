@@ -6,6 +6,7 @@ from storage.archive.folder_store import FolderStore
 from storage.archive.store import Store
 from storage.archive.urls import parse_url
 from storage.vfs import OsVfs
+lazy from storage.archive.cloud_store import CloudStore
 
 
 def open_store(url: str) -> Store:
@@ -16,6 +17,4 @@ def open_store(url: str) -> Store:
     bucket_or_path = parse_url(url)
     if isinstance(bucket_or_path, str):
         return FolderStore(OsVfs(), bucket_or_path)
-    from storage.archive.cloud_store import CloudStore  # a folder does not need obstore
-
     return CloudStore(bucket_or_path)

@@ -14,14 +14,12 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from struct import error as struct_error
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from ottla.core.errors import DecodeError
 from ottla.record.batch import BatchHeader, read_header
 from storage.loops import loops
-
-if TYPE_CHECKING:
-    from storage.loops.batches import IndexCandidate
+lazy from storage.loops.batches import IndexCandidate
 
 _RECENT_TRANSACTIONAL_MAX: Final = 100
 """This many of the last transactional batches are reported too.

@@ -33,7 +33,7 @@ from collections.abc import (
 )
 from functools import partial
 from itertools import islice
-from typing import TYPE_CHECKING, Any, Final, TypeAlias
+from typing import Any, Final, TypeAlias
 
 from broker.api.audit.audit_queue import ENTRIES_PER_CLIENT_MAX, AuditQueue
 from broker.api.audit.changes import (
@@ -72,10 +72,8 @@ from ottla.core.identifiers import uuid_text
 from ottla.protocol.api import ApiKey
 from ottla.protocol.entities import EntityType, entities
 from storage.process.slicing import paced, pause
-
-if TYPE_CHECKING:
-    from broker.api.handlers.services import BrokerServices
-    from ottla.core.clock import Clock
+lazy from broker.api.handlers.services import BrokerServices
+lazy from ottla.core.clock import Clock
 
 logger = logging.getLogger(__name__)
 

@@ -32,6 +32,7 @@ from ottla.core.security.acls import Operation, ResourceType
 from ottla.core.security.scram import ScramMechanism
 from ottla.protocol.api import ApiKey
 from storage.process.slicing import paced
+lazy from ottla.protocol.calls.table import CALLS, family_of
 
 
 @dataclass(frozen=True, slots=True)
@@ -295,8 +296,6 @@ def _ottla_call_changes(request: Any, error: int) -> Iterator[ChangedResource]:
 
     A call that changes nothing is audited only if it is refused.
     """
-    from ottla.protocol.calls.table import CALLS  # imported late, for a faster start
-
     call = CALLS.get(request.name)
     if call is not None and (call.changes or error in ACCESS_DENIED_CODES):
         arguments = redacted_call_arguments(request.arguments, has_secrets=call.has_secrets)
@@ -309,8 +308,6 @@ def _ottla_call_changes(request: Any, error: int) -> Iterator[ChangedResource]:
 
 def _config_resource_type(part: Any) -> str:
     """Return the resource type that the audit log shows for one resource of AlterConfigs."""
-    from ottla.protocol.calls.table import family_of
-
     if part.resource_type == BROKER_TYPE and (family := family_of(part.resource_name)):
         return family.upper()
     if _is_user_account_resource(part):

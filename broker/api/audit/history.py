@@ -13,7 +13,7 @@ from collections import OrderedDict
 from collections.abc import Callable, Coroutine, Sequence
 from dataclasses import replace
 from functools import cached_property, partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from broker.api.audit.audit_queue import AuditQueue, LineWriter
 from broker.api.audit.entry import AuditEntry, change_may_have_applied
@@ -29,12 +29,10 @@ from ottla.core.identifiers import AUDIT_TOPIC, START_CLIENT_ID
 from ottla.core.levels import Level
 from ottla.protocol.api import ApiKey
 from storage.process.slicing import paced
-
-if TYPE_CHECKING:
-    from broker.api.audit.audit import Audit
-    from broker.api.audit.unwritten import UnwrittenCountFile
-    from broker.api.handlers.services import BrokerServices
-    from ottla.core.clock import Clock
+lazy from broker.api.audit.audit import Audit
+lazy from broker.api.audit.unwritten import UnwrittenCountFile
+lazy from broker.api.handlers.services import BrokerServices
+lazy from ottla.core.clock import Clock
 
 CHANGING_APIS: Final = frozenset(
     {
@@ -97,8 +95,6 @@ class ChangeHistory:
     @cached_property
     def audit(self) -> Audit:
         """The object that creates the entries."""
-        from broker.api.audit.audit import Audit  # imported late, for a faster start
-
         return Audit(self.queue)
 
     def wrap_handlers(self, handlers: Sequence[Handler]) -> tuple[Handler, ...]:

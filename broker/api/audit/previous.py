@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from broker.api.audit.entry import change_may_have_applied, truncate_text
 from broker.api.configs.entries import SOURCE_TOPIC, BrokerConfigView
@@ -20,10 +20,8 @@ from controller.metadata.state import MIN_INSYNC_REPLICAS
 from ottla.core.configs.broker_configs import RUN_TIME_BROKER_CONFIGS
 from ottla.core.configs.topic_configs import TOPIC_CONFIGS
 from storage.process.slicing import paced
-
-if TYPE_CHECKING:
-    from broker.api.audit.changes import ChangedResource
-    from broker.api.handlers.services import BrokerServices
+lazy from broker.api.audit.changes import ChangedResource
+lazy from broker.api.handlers.services import BrokerServices
 
 type OffsetsByPartition = Mapping[tuple[str | None, int | None], int]
 type ConfigsByResource = Mapping[tuple[str, str], Mapping[str, str]]

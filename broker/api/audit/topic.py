@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.control.requests import NewPartitions, NewTopic
 from broker.control.topic_creation import too_few_brokers_text
@@ -14,14 +14,12 @@ from controller.partitions.demotion import drained_brokers
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import AUDIT_TOPIC
 from ottla.record.build import build_batch
-
-if TYPE_CHECKING:
-    from broker.control.client import ControllerClient
-    from broker.control.metadata_cache import MetadataCache
-    from broker.replication.manager import ReplicaManager
-    from broker.replication.partition import Partition
-    from broker.rpc.links import InterBrokerTransport
-    from ottla.core.clock import Clock
+lazy from broker.control.client import ControllerClient
+lazy from broker.control.metadata_cache import MetadataCache
+lazy from broker.replication.manager import ReplicaManager
+lazy from broker.replication.partition import Partition
+lazy from broker.rpc.links import InterBrokerTransport
+lazy from ottla.core.clock import Clock
 
 BATCH_BYTES_MAX: Final = 500_000
 """The most bytes of lines in one batch. Topics accept 1 MiB by default."""

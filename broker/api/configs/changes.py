@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final, Protocol
+from typing import Final, Protocol
 
 from broker.api.configs.loggers import alter_loggers
 from broker.api.configs.resources import BROKER_LOGGER_TYPE, check_name, resource_kind_of
@@ -24,11 +24,9 @@ from ottla.core.configs.config_changes import ConfigChange
 from ottla.core.configs.config_spec import shown
 from ottla.core.errors import ErrorCode, ProtocolError
 from storage.process.slicing import paced
-
-if TYPE_CHECKING:
-    from broker.api.configs.group_bounds import GroupBounds
-    from broker.api.configs.topic_policy import TopicPolicy
-    from broker.control.client import ControllerClient
+lazy from broker.api.configs.group_bounds import GroupBounds
+lazy from broker.api.configs.topic_policy import TopicPolicy
+lazy from broker.control.client import ControllerClient
 
 CONTROLLER_TIMEOUT_MS: Final = 30_000
 """How long a response waits for the controller. The requests have no time-out of their own."""

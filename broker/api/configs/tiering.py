@@ -8,7 +8,7 @@ controller checks all other conditions, but its decisions must not depend on suc
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 
 from controller.metadata.state import TOPIC
 from ottla.core.configs.config_spec import split_list
@@ -19,10 +19,8 @@ from ottla.core.configs.topic_configs import (
     topic_defaults,
 )
 from ottla.core.errors import ErrorCode, ProtocolError
-
-if TYPE_CHECKING:
-    from broker.control.metadata_cache import MetadataCache
-    from broker.control.settings import ControlSettings
+lazy from broker.control.metadata_cache import MetadataCache
+lazy from broker.control.settings import ControlSettings
 
 
 class _Settings(Protocol):

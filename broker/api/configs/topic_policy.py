@@ -10,7 +10,7 @@ The topics that a broker creates for itself do not pass through this module.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 
 from broker.api.security.access import CLUSTER_NAME, Operation, ResourceType
 from controller.decisions.topic_commands import TopicNames
@@ -27,14 +27,12 @@ from ottla.core.configs.topic_configs import TOPIC_CONFIGS, effective_topic_conf
 from ottla.core.dead_letter_topics import UNLIMITED_RETENTION, automatic_topic_settings
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.health.definitions import default_min_isr
-
-if TYPE_CHECKING:
-    from broker.api.security.authorizer import Authorizer
-    from broker.api.security.session import Session
-    from broker.control.metadata_cache import MetadataCache
-    from broker.control.requests import NewTopic
-    from broker.control.settings import ControlSettings
-    from controller.metadata.state import ClusterState
+lazy from broker.api.security.authorizer import Authorizer
+lazy from broker.api.security.session import Session
+lazy from broker.control.metadata_cache import MetadataCache
+lazy from broker.control.requests import NewTopic
+lazy from broker.control.settings import ControlSettings
+lazy from controller.metadata.state import ClusterState
 
 
 class _Settings(Protocol):

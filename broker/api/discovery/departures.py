@@ -8,12 +8,10 @@ partitions to stop. peer_check.py finds the brokers that refuse connections.
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.api.discovery.endpoints import has_left
-
-if TYPE_CHECKING:
-    from controller.metadata.state import ClusterState
+lazy from controller.metadata.state import ClusterState
 
 FENCED_BROKER_LISTED_MS: Final = 5_000
 """How long responses still list a broker after it was fenced."""

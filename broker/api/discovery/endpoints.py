@@ -11,9 +11,10 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from ottla.core.identifiers import Uuid
+lazy from controller.metadata.state import BrokerRegistration, ClusterState
 
-if TYPE_CHECKING:
-    from controller.metadata.state import BrokerRegistration, ClusterState, Endpoint
+if TYPE_CHECKING:  # `dataclass` would resolve a lazy name
+    from controller.metadata.state import Endpoint
 
 
 @dataclass(frozen=True, slots=True)

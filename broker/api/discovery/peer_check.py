@@ -11,15 +11,13 @@ import contextlib
 import ipaddress
 import socket
 from collections.abc import Coroutine, Iterable
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from ottla.core.errors import ProtocolError
-
-if TYPE_CHECKING:
-    from broker.api.discovery.departures import DepartedBrokerTracker
-    from broker.control.metadata_cache import MetadataCache
-    from controller.active.fencing import ConnectionRefusedProbe
-    from ottla.core.clock import Clock
+lazy from broker.api.discovery.departures import DepartedBrokerTracker
+lazy from broker.control.metadata_cache import MetadataCache
+lazy from controller.active.fencing import ConnectionRefusedProbe
+lazy from ottla.core.clock import Clock
 
 CHECK_VALID_MS: Final = 20
 """How long the result of a check is valid."""

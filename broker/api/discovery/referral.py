@@ -19,17 +19,15 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterable
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.confirmation.verdict import possible_new_leaders
 from ottla.core.errors import ErrorCode
 from storage.process.slicing import paced
-
-if TYPE_CHECKING:
-    from broker.api.security.session import Session
-    from broker.confirmation.verdict import Verdict
-    from controller.metadata.state import ClusterState, TopicMetadata
-    from ottla.protocol.messages.metadata_response import MetadataResponse
+lazy from broker.api.security.session import Session
+lazy from broker.confirmation.verdict import Verdict
+lazy from controller.metadata.state import ClusterState, TopicMetadata
+lazy from ottla.protocol.messages.metadata_response import MetadataResponse
 
 _UNKNOWN_TOPIC_CODES: Final = (ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, ErrorCode.UNKNOWN_TOPIC_ID)
 CLOSE_DELAY_MS: Final = 250

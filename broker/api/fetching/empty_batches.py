@@ -16,7 +16,7 @@ from __future__ import annotations
 
 from functools import partial
 from struct import Struct
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from ottla.record.batch import HEADER_SIZE, LENGTH_OVERHEAD, iter_headers
 from storage.lookups import run_lookup_or_pause
@@ -24,9 +24,7 @@ from storage.process.slicing import STEPS_BEFORE_FIRST_PAUSE, pause
 from storage.segments.checking import SliceCrcChecker
 from storage.segments.scan import LARGE_READ_BYTES, SMALL_READ_BYTES, read_filling_bad_pages
 from storage.segments.slices import LogSlice, MemorySlice
-
-if TYPE_CHECKING:
-    from broker.replication.partition import Partition
+lazy from broker.replication.partition import Partition
 
 GAP_SCAN_BYTES: Final = 16 * 1024
 """The most bytes of one *scan*, which verifies a part of a gap without a pause."""

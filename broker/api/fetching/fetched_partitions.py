@@ -23,15 +23,14 @@ from collections.abc import Hashable, Iterable, Mapping
 from dataclasses import dataclass
 from itertools import count
 from operator import attrgetter
-from typing import TYPE_CHECKING, Final, Protocol, TypeAlias
+from typing import Final, Protocol, TypeAlias
 
+from broker.api.fetching.wire import TopicKey
+from broker.replication.interfaces import ConsumerVisibleOffsets
+from broker.replication.partition import Partition
 from storage.process.slicing import STEPS_BEFORE_FIRST_PAUSE, detach, pause
-
-if TYPE_CHECKING:
-    from broker.api.fetching.history import FetchHistory
-    from broker.api.fetching.wire import Codec, PartitionFetchPosition, PartitionKey, TopicKey
-    from broker.replication.interfaces import ConsumerVisibleOffsets
-    from broker.replication.partition import Partition
+lazy from broker.api.fetching.history import FetchHistory
+lazy from broker.api.fetching.wire import Codec, PartitionFetchPosition, PartitionKey
 
 NO_SESSION: Final = 0
 

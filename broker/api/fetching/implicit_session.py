@@ -14,14 +14,12 @@ import re
 from collections.abc import Mapping
 from itertools import islice
 from operator import attrgetter
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from broker.api.fetching.fetched_partitions import NO_SESSION, FetchedPartition, FetchSession
 from broker.api.fetching.wire import TopicKey
-
-if TYPE_CHECKING:
-    from broker.api.fetching.wire import Codec, EncodedTopic
-    from broker.replication.interfaces import ConsumerVisibleOffsets
+lazy from broker.api.fetching.wire import Codec, EncodedTopic
+lazy from broker.replication.interfaces import ConsumerVisibleOffsets
 
 PARTITION_CHANGES_MAX: Final = 1_000
 """The most partitions that one request may add, move or remove, because `update` blocks the event

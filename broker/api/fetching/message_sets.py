@@ -18,7 +18,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from functools import partial
 from struct import Struct
-from typing import TYPE_CHECKING, Final
+from typing import Final
 from zlib import crc32
 
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
@@ -28,9 +28,7 @@ from ottla.record.spans import iter_spans
 from storage.lookups import compute_for_lookup
 from storage.process.slicing import Pace
 from storage.process.threads import decompressed_records, read_bytes
-
-if TYPE_CHECKING:
-    from storage.log.log import LogSlice
+lazy from storage.log.log import LogSlice
 
 MESSAGE_SET_FETCH_VERSION_MAX: Final = 3
 MESSAGE_SET_BYTES_MAX: Final = 64 * 1024

@@ -8,15 +8,13 @@ iteration of that loop.
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 
 from ottla.protocol.messages.fetch_response import FetchResponse
 from storage.process.slicing import WorkTooLong, detach, paced
-
-if TYPE_CHECKING:
-    from broker.api.fetching.fetched_partitions import FetchedPartition, FetchSession
-    from broker.api.fetching.read import PartitionRead
-    from broker.api.security.session import Session
+lazy from broker.api.fetching.fetched_partitions import FetchedPartition, FetchSession
+lazy from broker.api.fetching.read import PartitionRead
+lazy from broker.api.security.session import Session
 
 
 class Fetch(Protocol):

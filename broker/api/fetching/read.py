@@ -2,18 +2,13 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.messages.fetch_response import EpochEndOffset
-
-if TYPE_CHECKING:
-    from broker.api.fetching.fetched_partitions import FetchedPartition
-    from broker.api.fetching.message_sets import MessageSet
-    from broker.replication.partition import Partition
-    from ottla.core.errors import ProtocolError
-    from ottla.protocol.messages.fetch_response import AbortedTransaction, EpochEndOffset
-    from storage.log.log import LogSlice
+lazy from broker.api.fetching.fetched_partitions import FetchedPartition
+lazy from broker.api.fetching.message_sets import MessageSet
+lazy from broker.replication.partition import Partition
+lazy from ottla.protocol.messages.fetch_response import AbortedTransaction
+lazy from storage.log.log import LogSlice
 
 
 class PartitionRead:

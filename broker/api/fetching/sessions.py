@@ -28,7 +28,7 @@ import random
 from collections import OrderedDict
 from collections.abc import Iterable, Sequence
 from operator import itemgetter
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 from weakref import WeakKeyDictionary
 
 from broker.api.fetching.fetched_partitions import (
@@ -44,11 +44,9 @@ from broker.ports.fair_share import FairShareBudget, ItemsByOwner, fair_share_ow
 from ottla.core.errors import ErrorCode, ProtocolError
 from storage.process.memory import BufferKind, budget
 from storage.process.slicing import paced
-
-if TYPE_CHECKING:
-    from broker.api.fetching.wire import Codec, EncodedTopic
-    from broker.api.security.session import Session
-    from broker.replication.interfaces import ConsumerVisibleOffsets
+lazy from broker.api.fetching.wire import Codec, EncodedTopic
+lazy from broker.api.security.session import Session
+lazy from broker.replication.interfaces import ConsumerVisibleOffsets
 
 SESSION_EVICTABLE_AFTER_MS: Final = 120_000
 SESSIONS_MAX: Final = 1_000

@@ -20,7 +20,7 @@ import re
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from functools import cache, lru_cache
 from struct import Struct
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple, TypeAlias
 
 from broker.api.kafka_fields import (
     CLASSIC_ENCODING,
@@ -31,9 +31,7 @@ from broker.api.kafka_fields import (
     read_topic_id,
 )
 from ottla.core.identifiers import Uuid
-
-if TYPE_CHECKING:
-    from broker.replication.interfaces import ConsumerVisibleOffsets
+lazy from broker.replication.interfaces import ConsumerVisibleOffsets
 
 VERSIONS: Final = range(9, 19)
 FETCH_FROM_FOLLOWER_VERSION: Final = 11

@@ -17,7 +17,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable
 from dataclasses import replace
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.api.handlers.spec import HandlerSpec, RequestContext
 from broker.api.security.access import Operation, RequiredAccess, ResourceType
@@ -43,10 +43,8 @@ from ottla.protocol.messages.describe_acls_response import (
     DescribeAclsResponse,
 )
 from storage.process.slicing import paced
-
-if TYPE_CHECKING:
-    from broker.api.handlers.services import BrokerServices
-    from broker.api.security.session import Session
+lazy from broker.api.handlers.services import BrokerServices
+lazy from broker.api.security.session import Session
 
 CONTROLLER_TIMEOUT_MS: Final = 30_000
 """How long a response waits for the controller. The requests have no time-out of their own."""

@@ -10,7 +10,6 @@ send its offsets. The broker then closes its connection, which makes it continue
 from __future__ import annotations
 
 from functools import partial
-from typing import TYPE_CHECKING
 
 from broker.api.handlers.late_requests import refuse_if_possibly_stale
 from broker.api.handlers.librdkafka import is_librdkafka
@@ -22,9 +21,7 @@ from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.add_offsets_to_txn_request import AddOffsetsToTxnRequest
 from ottla.protocol.messages.add_offsets_to_txn_response import AddOffsetsToTxnResponse
-
-if TYPE_CHECKING:
-    from broker.api.handlers.services import BrokerServices
+lazy from broker.api.handlers.services import BrokerServices
 
 
 async def handle(

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Coroutine, Iterable, Mapping
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.api.handlers.late_requests import refuse_if_possibly_stale
 from broker.api.handlers.spec import HandlerSpec, RequestContext
@@ -33,10 +33,8 @@ from ottla.protocol.messages.add_partitions_to_txn_response import (
     AddPartitionsToTxnTopicResult,
 )
 from storage.process.slicing import paced
-
-if TYPE_CHECKING:
-    from broker.api.handlers.services import BrokerServices
-    from broker.coordinators.transactions.interfaces import TopicPartition
+lazy from broker.api.handlers.services import BrokerServices
+lazy from broker.coordinators.transactions.interfaces import TopicPartition
 
 _BATCHED_VERSION = 4
 _PRODUCER_FENCED_VERSION = 2

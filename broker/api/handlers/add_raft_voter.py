@@ -8,8 +8,6 @@ single listener counts as RAFT, whatever its name.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from broker.api.handlers.spec import HandlerSpec, RequestContext
 from broker.api.security.access import Operation, RequiredAccess, ResourceType
 from broker.control.commands import await_controller, clamp_client_timeout_ms
@@ -19,9 +17,7 @@ from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.add_raft_voter_request import AddRaftVoterRequest
 from ottla.protocol.messages.add_raft_voter_response import AddRaftVoterResponse
 from storage.process.slicing import paced
-
-if TYPE_CHECKING:
-    from broker.api.handlers.services import BrokerServices
+lazy from broker.api.handlers.services import BrokerServices
 
 
 async def handle(

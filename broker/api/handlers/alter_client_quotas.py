@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.api.handlers.spec import HandlerSpec, RequestContext
 from broker.api.security.access import Operation, RequiredAccess, ResourceType
@@ -14,9 +14,7 @@ from ottla.protocol.api import ApiKey
 from ottla.protocol.messages import alter_client_quotas_response as wire
 from ottla.protocol.messages.alter_client_quotas_request import AlterClientQuotasRequest, EntryData
 from storage.process.slicing import paced
-
-if TYPE_CHECKING:
-    from broker.api.handlers.services import BrokerServices
+lazy from broker.api.handlers.services import BrokerServices
 
 CONTROLLER_TIMEOUT_MS: Final = 30_000
 """How long a response waits for the controller. The request has no time-out of its own."""

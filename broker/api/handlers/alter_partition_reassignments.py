@@ -8,8 +8,6 @@ that the reassignment has begun. ListPartitionReassignments reports whether it s
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from broker.api.handlers.spec import HandlerSpec, RequestContext
 from broker.api.security.access import Operation, RequiredAccess, ResourceType
 from broker.control.commands import await_controller, clamp_client_timeout_ms
@@ -25,9 +23,7 @@ from ottla.protocol.messages.alter_partition_reassignments_response import (
     ReassignableTopicResponse,
 )
 from storage.process.slicing import paced
-
-if TYPE_CHECKING:
-    from broker.api.handlers.services import BrokerServices
+lazy from broker.api.handlers.services import BrokerServices
 
 
 async def handle(

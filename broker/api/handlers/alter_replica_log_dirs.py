@@ -12,7 +12,6 @@ between brokers chooses directories.
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING
 
 from broker.api.handlers.spec import HandlerSpec, RequestContext
 from broker.api.security.access import Operation, RequiredAccess, ResourceType
@@ -25,11 +24,9 @@ from ottla.protocol.messages.alter_replica_log_dirs_response import (
     AlterReplicaLogDirTopicResult,
 )
 from storage.process.slicing import paced
-
-if TYPE_CHECKING:
-    from broker.api.handlers.services import BrokerServices
-    from broker.replication.logs.replica_logs import PartitionKey
-    from storage.directories.directory import LogDirectory
+lazy from broker.api.handlers.services import BrokerServices
+lazy from broker.replication.logs.replica_logs import PartitionKey
+lazy from storage.directories.directory import LogDirectory
 
 
 async def handle(

@@ -6,7 +6,7 @@ forward it. It derives the keys that the cluster stores, and sends only those to
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.api.handlers.spec import HandlerSpec, RequestContext
 from broker.api.security.access import Operation, RequiredAccess, ResourceType
@@ -25,9 +25,7 @@ from ottla.protocol.messages.alter_user_scram_credentials_response import (
     AlterUserScramCredentialsResult,
 )
 from storage.process.slicing import paced
-
-if TYPE_CHECKING:
-    from broker.api.handlers.services import BrokerServices
+lazy from broker.api.handlers.services import BrokerServices
 
 CONTROLLER_TIMEOUT_MS: Final = 30_000
 """How long a response waits for the controller. The request has no time-out of its own."""

@@ -24,7 +24,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.api.handlers.spec import Handler, HandlerSpec, RequestContext
 from controller.decisions.features import (
@@ -44,9 +44,7 @@ from ottla.protocol.messages.api_versions_response import (
     FinalizedFeatureKey,
     SupportedFeatureKey,
 )
-
-if TYPE_CHECKING:
-    from broker.api.handlers.services import BrokerServices
+lazy from broker.api.handlers.services import BrokerServices
 
 MIN_VERSION: Final = 0
 MAX_VERSION: Final = 5

@@ -7,7 +7,7 @@
 from __future__ import annotations
 
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.api.handlers.spec import HandlerSpec, Reply, RequestContext
 from broker.api.security.access import Operation, RequiredAccess, ResourceType
@@ -27,9 +27,7 @@ from ottla.protocol.messages.consumer_group_heartbeat_response import (
     TopicPartitions,
 )
 from storage.process.slicing import paced
-
-if TYPE_CHECKING:
-    from broker.api.handlers.services import BrokerServices
+lazy from broker.api.handlers.services import BrokerServices
 
 _CLIENT_MEMBER_ID_VERSION: Final = 1
 _DESCRIBE_TOPIC_ACCESS: Final = RequiredAccess(

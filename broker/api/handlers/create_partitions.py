@@ -5,7 +5,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.api.handlers.spec import HandlerSpec, RequestContext
 from broker.api.quotas.client_quotas import MutationQuota
@@ -21,10 +21,7 @@ from ottla.protocol.messages.create_partitions_response import (
     CreatePartitionsTopicResult,
 )
 from storage.process.slicing import paced
-
-if TYPE_CHECKING:
-    from broker.api.handlers.services import BrokerServices
-
+lazy from broker.api.handlers.services import BrokerServices
 
 _STRICT_QUOTA_VERSION: Final = 3
 

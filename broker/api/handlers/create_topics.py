@@ -13,7 +13,7 @@ recovers a deleted topic instead (deleted_topics.py).
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.api.configs.entries import SOURCE_TOPIC, BrokerConfigView
 from broker.api.configs.tiering import check_tiering
@@ -39,10 +39,8 @@ from ottla.protocol.messages.create_topics_response import (
     CreateTopicsResponse,
 )
 from storage.process.slicing import paced
-
-if TYPE_CHECKING:
-    from broker.api.handlers.services import BrokerServices
-    from controller.settings import ControllerSettings
+lazy from broker.api.handlers.services import BrokerServices
+lazy from controller.settings import ControllerSettings
 
 _STRICT_QUOTA_VERSION: Final = 6
 _RESERVED_TOPIC: Final = "__cluster_metadata"

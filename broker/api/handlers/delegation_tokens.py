@@ -12,7 +12,7 @@ Versions from 3 on name the owner and the requester of a token separately.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.api.handlers.spec import HandlerSpec, RequestContext
 from broker.api.security.access import CLUSTER_NAME, Operation, RequiredAccess, ResourceType
@@ -41,9 +41,7 @@ from ottla.protocol.messages.expire_delegation_token_response import ExpireDeleg
 from ottla.protocol.messages.renew_delegation_token_request import RenewDelegationTokenRequest
 from ottla.protocol.messages.renew_delegation_token_response import RenewDelegationTokenResponse
 from storage.process.slicing import paced
-
-if TYPE_CHECKING:
-    from broker.api.handlers.services import BrokerServices
+lazy from broker.api.handlers.services import BrokerServices
 
 CONTROLLER_TIMEOUT_MS: Final = 30_000
 """How long a response waits for the controller. The requests have no time-out of their own."""

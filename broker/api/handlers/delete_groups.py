@@ -7,7 +7,6 @@ message to it.
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
-from typing import TYPE_CHECKING
 
 from broker.api.handlers.spec import HandlerSpec, Reply, RequestContext
 from broker.api.security.access import Operation, RequiredAccess, ResourceType
@@ -20,9 +19,7 @@ from ottla.protocol.messages.delete_groups_response import (
     DeleteGroupsResponse,
 )
 from storage.process.slicing import paced
-
-if TYPE_CHECKING:
-    from broker.api.handlers.services import BrokerServices
+lazy from broker.api.handlers.services import BrokerServices
 
 
 def handle(

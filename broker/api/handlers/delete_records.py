@@ -20,7 +20,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.api.handlers.spec import HandlerSpec, Reply, RequestContext
 from broker.api.security.access import Operation, RequiredAccess, ResourceType
@@ -30,6 +30,7 @@ from broker.replication.leader.record_deletion import (
     needs_start_offset_in_metadata,
     validate_delete_records,
 )
+from broker.replication.partition import Partition
 from controller.decisions.deletion_commands import check_unprotected
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.api import ApiKey
@@ -40,11 +41,8 @@ from ottla.protocol.messages.delete_records_response import (
     DeleteRecordsTopicResult,
 )
 from storage.process.slicing import paced
-
-if TYPE_CHECKING:
-    from broker.api.handlers.services import BrokerServices
-    from broker.replication.partition import Partition
-    from ottla.core.identifiers import Uuid
+lazy from broker.api.handlers.services import BrokerServices
+lazy from ottla.core.identifiers import Uuid
 
 _NO_LOW_WATERMARK: Final = -1
 _LOCAL_DISK_WAIT_MS_MAX: Final = 5_000

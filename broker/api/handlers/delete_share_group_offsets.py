@@ -5,7 +5,7 @@ If members subscribe to such a topic again, share.auto.offset.reset decides wher
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.api.handlers.spec import HandlerSpec, RequestContext
 from broker.api.security.access import Operation, RequiredAccess, ResourceType
@@ -20,9 +20,7 @@ from ottla.protocol.messages.delete_share_group_offsets_response import (
     DeleteShareGroupOffsetsResponseTopic,
 )
 from storage.process.slicing import paced
-
-if TYPE_CHECKING:
-    from broker.api.handlers.services import BrokerServices
+lazy from broker.api.handlers.services import BrokerServices
 
 _READ_TOPIC_ACCESS: Final = RequiredAccess(
     Operation.READ, ResourceType.TOPIC, checked_by_handler=True

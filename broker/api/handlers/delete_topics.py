@@ -9,7 +9,7 @@ removes such a topic for good, and needs the right to delete NAME.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.api.handlers.spec import HandlerSpec, RequestContext
 from broker.api.quotas.client_quotas import MutationQuota
@@ -28,11 +28,8 @@ from ottla.protocol.messages.delete_topics_response import (
     DeleteTopicsResponse,
 )
 from storage.process.slicing import paced
-
-if TYPE_CHECKING:
-    from broker.api.handlers.services import BrokerServices
-    from controller.metadata.state import TopicMetadata
-
+lazy from broker.api.handlers.services import BrokerServices
+lazy from controller.metadata.state import TopicMetadata
 
 _DELETION_DISABLED_VERSION: Final = 3
 _STRICT_QUOTA_VERSION: Final = 5

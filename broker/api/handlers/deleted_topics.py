@@ -16,7 +16,7 @@ cluster, which can grant itself every right.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.api.security.access import CLUSTER_NAME, Operation, RequiredAccess, ResourceType
 from broker.api.security.permissions import PermissionChecker
@@ -25,10 +25,8 @@ from controller.decisions.deletion_commands import foreign_deletion_error, not_u
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import uuid_from_text
 from ottla.protocol.extensions.deleted_topics import UNDELETE
-
-if TYPE_CHECKING:
-    from broker.api.handlers.services import BrokerServices
-    from broker.api.security.session import Session
+lazy from broker.api.handlers.services import BrokerServices
+lazy from broker.api.security.session import Session
 
 _DELETE_TOPIC_ACCESS: Final = RequiredAccess(
     Operation.DELETE, ResourceType.TOPIC, or_cluster_operation=Operation.DELETE

@@ -7,7 +7,7 @@ entity must match all components. With `strict`, it must not have further types.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.api.handlers.spec import HandlerSpec, RequestContext
 from broker.api.security.access import Operation, RequiredAccess, ResourceType
@@ -26,9 +26,7 @@ from ottla.protocol.messages.describe_client_quotas_response import (
     ValueData,
 )
 from storage.process.slicing import paced
-
-if TYPE_CHECKING:
-    from broker.api.handlers.services import BrokerServices
+lazy from broker.api.handlers.services import BrokerServices
 
 _MATCH_EXACT: Final = 0
 _MATCH_DEFAULT: Final = 1

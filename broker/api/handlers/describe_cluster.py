@@ -6,7 +6,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.api.discovery.endpoints import advertised_controller_id, has_left
 from broker.api.handlers.spec import HandlerSpec, RequestContext
@@ -23,9 +23,7 @@ from ottla.protocol.messages.describe_cluster_response import (
     DescribeClusterBroker,
     DescribeClusterResponse,
 )
-
-if TYPE_CHECKING:
-    from broker.api.handlers.services import BrokerServices
+lazy from broker.api.handlers.services import BrokerServices
 
 _BROKER_ENDPOINT_TYPE: Final = 1
 _CONTROLLER_ENDPOINT_TYPE: Final = 2

@@ -22,7 +22,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
-from typing import TYPE_CHECKING, Final, TypeAlias
+from typing import Final, TypeAlias
 
 from broker.api.configs.entries import (
     SOURCE_CLIENT_METRICS,
@@ -81,11 +81,12 @@ from ottla.protocol.messages.describe_configs_response import (
     DescribeConfigsResult,
 )
 from storage.process.slicing import paced, pause
-
-if TYPE_CHECKING:
-    from broker.api.handlers.services import BrokerServices
-    from broker.api.security.session import Session
-    from controller.generated import control_pb2
+lazy from broker.api.configs.host import host_report
+lazy from broker.api.handlers.calls import old_form
+lazy from broker.api.handlers.calls.old_form import describe_whether_acls_hide_entries
+lazy from broker.api.handlers.services import BrokerServices
+lazy from broker.api.security.session import Session
+lazy from controller.generated import control_pb2
 
 
 class ShareInFlightConfigEntries:
@@ -190,8 +191,6 @@ def handle(
     if [(resource.resource_type, resource.resource_name) for resource in request.resources[:2]] == [
         _HIDDEN_BY_ACLS_PSEUDO_RESOURCE
     ]:
-        from broker.api.handlers.calls.old_form import describe_whether_acls_hide_entries
-
         return describe_whether_acls_hide_entries(services, context.session, request.resources[0])
     if any(_may_name_controller_node(services, resource) for resource in paced(request.resources)):
         return _respond_with_controllers(services, context, request)
@@ -207,8 +206,6 @@ async def _add_host_report(
     services: BrokerServices, response: DescribeConfigsResponse
 ) -> DescribeConfigsResponse:
     """Add the facts about this node's machine that `ottla doctor` checks."""
-    from broker.api.configs.host import host_report
-
     (result,), node = response.results, services.settings.identity
     folders = (*node.log_dirs, node.metadata_log_dir) if node.is_controller else node.log_dirs
     settings, state = services.settings, services.metadata.state
@@ -326,8 +323,6 @@ def _mask_topics_in_problems(
 def _pseudo_resource_entries(
     services: BrokerServices, session: Session, resource: DescribeConfigsResource
 ) -> list[DescribeConfigsResourceResult]:
-    from broker.api.handlers.calls import old_form
-
     if resource.resource_name == LISTING:
         return old_form.deleted_topic_entries(services, session)
     if resource.resource_name == USERS:

@@ -13,7 +13,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from typing import TYPE_CHECKING
 
 from broker.api.handlers.spec import HandlerSpec, RequestContext
 from broker.api.security.access import Operation, RequiredAccess, ResourceType
@@ -27,12 +26,10 @@ from ottla.protocol.messages.describe_log_dirs_response import (
     DescribeLogDirsTopic,
 )
 from storage.process.slicing import paced
-
-if TYPE_CHECKING:
-    from broker.api.handlers.services import BrokerServices
-    from storage.directories.directory import LogDirectory
-    from storage.manager.manager import LogManager
-    from storage.manager.pending_moves import PendingMove
+lazy from broker.api.handlers.services import BrokerServices
+lazy from storage.directories.directory import LogDirectory
+lazy from storage.manager.manager import LogManager
+lazy from storage.manager.pending_moves import PendingMove
 
 
 async def handle(

@@ -11,7 +11,6 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING
 
 from broker.api.handlers.spec import HandlerSpec, RequestContext
 from broker.api.security.access import Operation, RequiredAccess, ResourceType
@@ -25,9 +24,7 @@ from ottla.protocol.messages.describe_producers_response import (
     TopicResponse,
 )
 from storage.process.slicing import paced
-
-if TYPE_CHECKING:
-    from broker.api.handlers.services import BrokerServices
+lazy from broker.api.handlers.services import BrokerServices
 
 
 def handle(

@@ -9,7 +9,7 @@ the last fetch is the time of the voter's last response to the leader.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.api.handlers.spec import HandlerSpec, RequestContext
 from broker.api.security.access import Operation, RequiredAccess, ResourceType
@@ -26,10 +26,8 @@ from ottla.protocol.messages.describe_quorum_response import (
     TopicData,
 )
 from storage.process.slicing import paced
-
-if TYPE_CHECKING:
-    from broker.api.handlers.services import BrokerServices
-    from controller.generated import control_pb2
+lazy from broker.api.handlers.services import BrokerServices
+lazy from controller.generated import control_pb2
 
 METADATA_TOPIC: Final = "__cluster_metadata"
 CONTROLLER_TIMEOUT_MS: Final = 10_000

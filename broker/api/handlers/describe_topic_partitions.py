@@ -9,7 +9,7 @@ client may carry out are reported for every topic that it may describe.
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.api.handlers.metadata import (
     add_authorized_operations,
@@ -32,10 +32,8 @@ from ottla.protocol.messages.describe_topic_partitions_response import (
     DescribeTopicPartitionsResponseTopic,
 )
 from storage.process.slicing import paced, sorted_with_pauses
-
-if TYPE_CHECKING:
-    from broker.api.handlers.services import BrokerServices
-    from controller.metadata.state import PartitionMetadata, TopicMetadata
+lazy from broker.api.handlers.services import BrokerServices
+lazy from controller.metadata.state import PartitionMetadata, TopicMetadata
 
 RESPONSE_PARTITIONS_MAX: Final = 2_000
 """The most partitions in one response. Kafka's setting is max.request.partition.size.limit."""

@@ -5,7 +5,7 @@ Each id has its own error, such as TRANSACTIONAL_ID_NOT_FOUND or NOT_COORDINATOR
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.api.handlers.spec import HandlerSpec, RequestContext
 from broker.api.security.access import Operation, RequiredAccess, ResourceType
@@ -22,9 +22,7 @@ from ottla.protocol.messages.describe_transactions_response import (
     TransactionState,
 )
 from storage.process.slicing import paced
-
-if TYPE_CHECKING:
-    from broker.api.handlers.services import BrokerServices
+lazy from broker.api.handlers.services import BrokerServices
 
 _DESCRIBE_TOPIC_ACCESS: Final = RequiredAccess(
     Operation.DESCRIBE,

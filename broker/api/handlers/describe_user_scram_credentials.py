@@ -6,8 +6,6 @@ names describes all users.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from broker.api.handlers.spec import HandlerSpec, RequestContext
 from broker.api.security.access import Operation, RequiredAccess, ResourceType
 from broker.control.commands import duplicate_names
@@ -23,10 +21,8 @@ from ottla.protocol.messages.describe_user_scram_credentials_response import (
     DescribeUserScramCredentialsResult,
 )
 from storage.process.slicing import paced, sorted_with_pauses
-
-if TYPE_CHECKING:
-    from broker.api.handlers.services import BrokerServices
-    from controller.metadata.state import ClusterState
+lazy from broker.api.handlers.services import BrokerServices
+lazy from controller.metadata.state import ClusterState
 
 
 def handle(

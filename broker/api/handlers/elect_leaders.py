@@ -10,7 +10,7 @@ election.
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.api.handlers.spec import HandlerSpec, RequestContext
 from broker.api.security.access import Operation, RequiredAccess, ResourceType
@@ -27,9 +27,7 @@ from ottla.protocol.messages.elect_leaders_response import (
     PartitionResult as PartitionResponse,
 )
 from storage.process.slicing import paced
-
-if TYPE_CHECKING:
-    from broker.api.handlers.services import BrokerServices
+lazy from broker.api.handlers.services import BrokerServices
 
 PREFERRED: Final = 0
 UNCLEAN: Final = 1

@@ -9,8 +9,6 @@ abort markers are written to the partitions afterwards.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from broker.api.handlers.late_requests import refuse_if_possibly_stale
 from broker.api.handlers.spec import HandlerSpec, RequestContext
 from broker.api.security.access import Operation, RequiredAccess, ResourceType
@@ -20,9 +18,7 @@ from ottla.core.errors import ProtocolError
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.end_txn_request import EndTxnRequest
 from ottla.protocol.messages.end_txn_response import EndTxnResponse
-
-if TYPE_CHECKING:
-    from broker.api.handlers.services import BrokerServices
+lazy from broker.api.handlers.services import BrokerServices
 
 
 async def handle(

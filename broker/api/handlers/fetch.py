@@ -48,7 +48,7 @@ import asyncio
 import contextlib
 from collections.abc import Callable, Coroutine, Iterator
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, cast
+from typing import Any, Final, cast
 
 from broker.api.discovery.endpoints import leader_hint
 from broker.api.fetching.empty_batches import (
@@ -98,11 +98,9 @@ from storage.process.slicing import (
 )
 from storage.segments.checking import PIECE_BYTES, check_slice, needs_crc_check
 from storage.segments.slices import LogSlice, MemorySlice
-
-if TYPE_CHECKING:
-    from broker.api.fetching.wire import Options
-    from broker.api.handlers.services import BrokerServices
-    from broker.replication.partition import Partition
+lazy from broker.api.fetching.wire import Options
+lazy from broker.api.handlers.services import BrokerServices
+lazy from broker.replication.partition import Partition
 
 _PARTITIONS_PER_READ: Final = 32
 """The number of partitions that are read together, between two chances to pause."""

@@ -5,7 +5,7 @@ Fetch request.
 from __future__ import annotations
 
 from collections.abc import Hashable
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.api import resolved
 from broker.api.discovery.endpoints import live_endpoint
@@ -16,15 +16,13 @@ from broker.api.security.access import Operation, RequiredAccess, ResourceType
 from broker.api.security.permissions import PermissionChecker
 from broker.replication.leader.replica_selector import ReadableReplica, preferred_replica
 from ottla.core.errors import ErrorCode, ProtocolError
-
-if TYPE_CHECKING:
-    from broker.api.fetching.fetched_partitions import FetchedPartition
-    from broker.api.fetching.wire import Options
-    from broker.api.handlers.services import BrokerServices
-    from broker.api.handlers.spec import RequestContext
-    from broker.api.security.session import Session
-    from broker.replication.partition import Partition
-    from ottla.protocol.messages.fetch_request import FetchRequest
+lazy from broker.api.fetching.fetched_partitions import FetchedPartition
+lazy from broker.api.fetching.wire import Options
+lazy from broker.api.handlers.services import BrokerServices
+lazy from broker.api.handlers.spec import RequestContext
+lazy from broker.api.security.session import Session
+lazy from broker.replication.partition import Partition
+lazy from ottla.protocol.messages.fetch_request import FetchRequest
 
 READ_TOPIC_ACCESS: Final = RequiredAccess(
     Operation.READ, ResourceType.TOPIC, checked_by_handler=True

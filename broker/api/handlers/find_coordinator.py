@@ -12,7 +12,7 @@ received the request.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.api.discovery.endpoints import live_endpoint
 from broker.api.handlers.spec import HandlerSpec, Reply, RequestContext
@@ -27,12 +27,10 @@ from ottla.protocol.messages.find_coordinator_response import (
     FindCoordinatorResponse,
 )
 from storage.process.slicing import paced, pause
-
-if TYPE_CHECKING:
-    from broker.api.handlers.services import BrokerServices
-    from broker.coordinators.groups.group_coordinator import GroupCoordinator
-    from broker.coordinators.transactions.transaction_coordinator import TransactionCoordinator
-    from broker.shares.state.share_coordinator import ShareCoordinator
+lazy from broker.api.handlers.services import BrokerServices
+lazy from broker.coordinators.groups.group_coordinator import GroupCoordinator
+lazy from broker.coordinators.transactions.transaction_coordinator import TransactionCoordinator
+lazy from broker.shares.state.share_coordinator import ShareCoordinator
 
 _GROUP_KEY_TYPE: Final = 0
 _TRANSACTION_KEY_TYPE: Final = 1

@@ -8,7 +8,7 @@ subscription. Without a subscription, the response requests no metrics.
 from __future__ import annotations
 
 import random
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.api.handlers.spec import HandlerSpec, RequestContext
 from broker.api.telemetry.receiver import ACCEPTED_COMPRESSIONS, TelemetryClient, TelemetryReceiver
@@ -21,9 +21,7 @@ from ottla.protocol.messages.get_telemetry_subscriptions_request import (
 from ottla.protocol.messages.get_telemetry_subscriptions_response import (
     GetTelemetrySubscriptionsResponse,
 )
-
-if TYPE_CHECKING:
-    from broker.api.handlers.services import BrokerServices
+lazy from broker.api.handlers.services import BrokerServices
 
 _CLIENT_ID_CHARACTERS_MAX: Final = 255
 _RANDOM: Final = random.SystemRandom()

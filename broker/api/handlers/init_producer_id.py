@@ -10,7 +10,7 @@ A request with only one of id and epoch is refused with INVALID_REQUEST.
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.api.handlers.late_requests import refuse_if_possibly_stale
 from broker.api.handlers.spec import HandlerSpec, Reply, RequestContext
@@ -22,9 +22,7 @@ from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.init_producer_id_request import InitProducerIdRequest
 from ottla.protocol.messages.init_producer_id_response import InitProducerIdResponse
-
-if TYPE_CHECKING:
-    from broker.api.handlers.services import BrokerServices
+lazy from broker.api.handlers.services import BrokerServices
 
 _ALLOCATION_TIMEOUT_MS: Final = 5_000
 _WRITE_IDEMPOTENTLY_ACCESS: Final = RequiredAccess(

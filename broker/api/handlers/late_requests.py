@@ -7,15 +7,13 @@ transaction. The broker therefore tracks each producer's newest connection.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.api.handlers.spec import CloseConnection, RequestContext
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.api import ApiKey
-
-if TYPE_CHECKING:
-    from broker.coordinators.transactions.connections import NewestProducerConnections
-    from broker.coordinators.transactions.requests import ProducerIdentity
+lazy from broker.coordinators.transactions.connections import NewestProducerConnections
+lazy from broker.coordinators.transactions.requests import ProducerIdentity
 
 _POOLING_PROXY_WARNING: Final = (
     "seems to be behind a proxy that pools connections. Its transactions are slow, because "

@@ -9,12 +9,10 @@ from __future__ import annotations
 import asyncio
 import importlib
 from collections.abc import Callable, Collection, Iterator
-from typing import TYPE_CHECKING
 
-if TYPE_CHECKING:
-    from broker.control.metadata_cache import MetadataCache
-    from broker.mirror.service import MirrorService
-    from ottla.core.health.problems import Problem
+lazy from broker.control.metadata_cache import MetadataCache
+lazy from broker.mirror.service import MirrorService
+lazy from ottla.core.health.problems import Problem
 
 
 class LazyMirror:

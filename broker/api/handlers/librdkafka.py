@@ -7,10 +7,9 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
-if TYPE_CHECKING:
-    from broker.api.security.session import Session
+lazy from broker.api.security.session import Session
 
 OFFSET_STORED: Final = -1000
 """librdkafka's RD_KAFKA_OFFSET_STORED: "ask the coordinator for the offset"."""

@@ -10,7 +10,6 @@ to client metrics are included only if they have settings of their own.
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from typing import TYPE_CHECKING
 
 from broker.api.configs.resources import (
     BROKER_LOGGER_TYPE,
@@ -29,9 +28,7 @@ from ottla.protocol.messages.list_config_resources_response import (
     ListConfigResourcesResponse,
 )
 from storage.process.slicing import sorted_with_pauses
-
-if TYPE_CHECKING:
-    from broker.api.handlers.services import BrokerServices
+lazy from broker.api.handlers.services import BrokerServices
 
 
 def handle(

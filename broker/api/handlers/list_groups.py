@@ -8,7 +8,7 @@ Filters ignore case. An empty filter matches all groups, and an unknown name mat
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.api.handlers.spec import HandlerSpec, RequestContext
 from broker.api.security.access import Operation, RequiredAccess, ResourceType
@@ -17,9 +17,7 @@ from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.list_groups_request import ListGroupsRequest
 from ottla.protocol.messages.list_groups_response import ListedGroup, ListGroupsResponse
 from storage.process.slicing import paced
-
-if TYPE_CHECKING:
-    from broker.api.handlers.services import BrokerServices
+lazy from broker.api.handlers.services import BrokerServices
 
 _DESCRIBE_GROUP_ACCESS: Final = RequiredAccess(
     Operation.DESCRIBE,

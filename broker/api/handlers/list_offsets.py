@@ -29,7 +29,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.api.handlers.spec import HandlerSpec, Reply, RequestContext
 from broker.api.security.access import Operation, RequiredAccess, ResourceType
@@ -43,11 +43,9 @@ from ottla.protocol.messages.list_offsets_response import (
 )
 from storage.lookups import run_lookup_or_pause
 from storage.process.slicing import paced, pause, start
-
-if TYPE_CHECKING:
-    from broker.api.handlers.services import BrokerServices
-    from broker.replication.interfaces import ReadableLog
-    from broker.replication.partition import Partition
+lazy from broker.api.handlers.services import BrokerServices
+lazy from broker.replication.interfaces import ReadableLog
+lazy from broker.replication.partition import Partition
 
 _WORK_STEPS_PER_SEARCH: Final = 32
 """How many steps of work a search by timestamp counts as for `pause`, which lets other tasks run.

@@ -10,7 +10,7 @@ gets INVALID_REGULAR_EXPRESSION.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.api.handlers.spec import HandlerSpec, RequestContext
 from broker.api.security.access import Operation, RequiredAccess, ResourceType
@@ -25,9 +25,7 @@ from ottla.protocol.messages.list_transactions_response import (
     TransactionState,
 )
 from storage.process.slicing import paced
-
-if TYPE_CHECKING:
-    from broker.api.handlers.services import BrokerServices
+lazy from broker.api.handlers.services import BrokerServices
 
 _TRANSACTION_STATE_NAMES: Final = frozenset(
     {state.shown for state in State} | {"PrepareEpochFence"}

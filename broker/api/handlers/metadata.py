@@ -30,7 +30,7 @@ import contextlib
 import hashlib
 from collections.abc import Awaitable, Coroutine, Hashable, Iterable, Set
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final, cast
+from typing import Final, cast
 
 from broker.api.discovery.endpoints import (
     advertised_controller_id,
@@ -75,15 +75,13 @@ from ottla.protocol.messages.metadata_response import (
 )
 from ottla.protocol.stepwise import Stepwise
 from storage.process.slicing import paced, pause, sorted_with_pauses
-
-if TYPE_CHECKING:
-    from broker.api.handlers.services import BrokerServices
-    from broker.api.security.session import Session
-    from broker.confirmation.verdict import Verdict, VerdictSummary
-    from controller.metadata.state import ClusterState, PartitionMetadata, TopicMetadata
-    from ottla.protocol.messages.describe_topic_partitions_response import (
-        DescribeTopicPartitionsResponseTopic,
-    )
+lazy from broker.api.handlers.services import BrokerServices
+lazy from broker.api.security.session import Session
+lazy from broker.confirmation.verdict import Verdict, VerdictSummary
+lazy from controller.metadata.state import ClusterState, PartitionMetadata, TopicMetadata
+lazy from ottla.protocol.messages.describe_topic_partitions_response import (
+    DescribeTopicPartitionsResponseTopic,
+)
 
 _DESCRIBE_TOPIC_ACCESS: Final = RequiredAccess(
     Operation.DESCRIBE,

@@ -19,15 +19,13 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from ottla.core.errors import ErrorCode, ProtocolError
 from storage.process.slicing import wait
-
-if TYPE_CHECKING:
-    from broker.api.handlers.services import BrokerServices
-    from broker.api.security.session import Session
-    from controller.metadata.state import PartitionMetadata
+lazy from broker.api.handlers.services import BrokerServices
+lazy from broker.api.security.session import Session
+lazy from controller.metadata.state import PartitionMetadata
 
 METADATA_CATCH_UP_MS_MAX: Final = 1_000
 WAIT_MS_MIN: Final = 1_000

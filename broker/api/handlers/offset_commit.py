@@ -13,7 +13,7 @@ version 10 on. The offsets of the other topics are committed. Each is stored wit
 from __future__ import annotations
 
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.api.handlers.spec import HandlerSpec, Reply, RequestContext
 from broker.api.security.access import Operation, RequiredAccess, ResourceType
@@ -31,10 +31,8 @@ from ottla.protocol.messages.offset_commit_response import (
     OffsetCommitResponseTopic,
 )
 from storage.process.slicing import paced
-
-if TYPE_CHECKING:
-    from broker.api.handlers.services import BrokerServices
-    from controller.metadata.state import TopicMetadata
+lazy from broker.api.handlers.services import BrokerServices
+lazy from controller.metadata.state import TopicMetadata
 
 _MEMBER_EPOCH_VERSION: Final = 9
 _TOPIC_ID_VERSION: Final = 10

@@ -8,7 +8,7 @@ UNKNOWN_TOPIC_OR_PARTITION.
 from __future__ import annotations
 
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.api.handlers.spec import HandlerSpec, Reply, RequestContext
 from broker.api.security.access import Operation, RequiredAccess, ResourceType
@@ -23,9 +23,7 @@ from ottla.protocol.messages.offset_delete_response import (
     OffsetDeleteResponseTopic,
 )
 from storage.process.slicing import paced
-
-if TYPE_CHECKING:
-    from broker.api.handlers.services import BrokerServices
+lazy from broker.api.handlers.services import BrokerServices
 
 _READ_TOPIC_ACCESS: Final = RequiredAccess(
     Operation.READ, ResourceType.TOPIC, checked_by_handler=True

@@ -19,7 +19,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.api.handlers.librdkafka import OFFSET_STORED, is_librdkafka
 from broker.api.handlers.spec import HandlerSpec, Reply, RequestContext
@@ -44,9 +44,7 @@ from ottla.protocol.messages.offset_fetch_response import (
     OffsetFetchResponseTopics,
 )
 from storage.process.slicing import paced
-
-if TYPE_CHECKING:
-    from broker.api.handlers.services import BrokerServices
+lazy from broker.api.handlers.services import BrokerServices
 
 _MULTI_GROUP_VERSION: Final = 8
 _TOPIC_ID_VERSION: Final = 10

@@ -5,8 +5,6 @@ Consumers use it after a change of leader, to detect that records which they hav
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from broker.api.handlers.spec import HandlerSpec, RequestContext
 from broker.api.security.access import Operation, RequiredAccess, ResourceType
 from ottla.core.errors import ErrorCode, ProtocolError
@@ -18,9 +16,7 @@ from ottla.protocol.messages.offset_for_leader_epoch_response import (
     OffsetForLeaderTopicResult,
 )
 from storage.process.slicing import paced
-
-if TYPE_CHECKING:
-    from broker.api.handlers.services import BrokerServices
+lazy from broker.api.handlers.services import BrokerServices
 
 
 def handle(

@@ -6,8 +6,6 @@ call `PROBE` only tests whether this API reaches the broker, and gets an empty r
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from broker.api.handlers.spec import HandlerSpec, RequestContext
 from broker.api.security.access import Operation, RequiredAccess, ResourceType
 from ottla.protocol.api import ApiKey
@@ -16,9 +14,7 @@ from ottla.protocol.messages.ottla_call_request import OttlaCallRequest
 from ottla.protocol.messages.ottla_call_response import OttlaCallResponse
 from storage.process.interpreter import import_in_thread
 lazy from broker.api.handlers.calls.serving import serve
-
-if TYPE_CHECKING:
-    from broker.api.handlers.services import BrokerServices
+lazy from broker.api.handlers.services import BrokerServices
 
 
 async def handle(

@@ -22,7 +22,7 @@ Most requests take a fast path that decodes them without this handler (network/d
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.api.handlers.produce_batches import (
     WRITE_TOPIC_ACCESS,
@@ -38,9 +38,7 @@ from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.produce_request import ProduceRequest
 from ottla.protocol.messages.produce_response import ProduceResponse, TopicProduceResponse
 from storage.process.slicing import paced
-
-if TYPE_CHECKING:
-    from broker.api.handlers.services import BrokerServices
+lazy from broker.api.handlers.services import BrokerServices
 
 _FIRST_SERVED_VERSION: Final = 3
 

@@ -26,7 +26,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Container, Coroutine, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, cast
+from typing import Any, Final, cast
 
 from broker.api.discovery.endpoints import leader_hint
 from broker.api.handlers.new_partitions import NewPartitionWait, may_be_new_partition
@@ -67,12 +67,10 @@ from storage.process.slicing import (
     start,
     wait,
 )
-
-if TYPE_CHECKING:
-    from broker.api.handlers.services import BrokerServices
-    from broker.replication.interfaces import LeaderAppendResult
-    from broker.replication.partition import Partition
-    from storage.log.log import Log
+lazy from broker.api.handlers.services import BrokerServices
+lazy from broker.replication.interfaces import LeaderAppendResult
+lazy from broker.replication.partition import Partition
+lazy from storage.log.log import Log
 
 WRITE_TOPIC_ACCESS: Final = RequiredAccess(Operation.WRITE, ResourceType.TOPIC)
 BATCHES_WITHOUT_PAUSE_MAX: Final = STEPS_BEFORE_FIRST_PAUSE

@@ -6,8 +6,6 @@ After INVALID_RECORD, clients stop sending metrics. After TELEMETRY_TOO_LARGE, t
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from broker.api.handlers.get_telemetry_subscriptions import (
     telemetry_client,
     telemetry_receiver_or_raise,
@@ -16,9 +14,7 @@ from broker.api.handlers.spec import HandlerSpec, RequestContext
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.push_telemetry_request import PushTelemetryRequest
 from ottla.protocol.messages.push_telemetry_response import PushTelemetryResponse
-
-if TYPE_CHECKING:
-    from broker.api.handlers.services import BrokerServices
+lazy from broker.api.handlers.services import BrokerServices
 
 
 async def handle(

@@ -17,15 +17,13 @@ There are two reasons:
 from __future__ import annotations
 
 from collections import OrderedDict
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from ottla.core.errors import RETRIABLE, DecodeError, ErrorCode, ProtocolError
 from ottla.protocol.message import Buffer
 from ottla.record.batch import BatchHeader, read_header
-
-if TYPE_CHECKING:
-    from broker.replication.partition import Partition
-    from storage.producers.state import Producer
+lazy from broker.replication.partition import Partition
+lazy from storage.producers.state import Producer
 
 REFUSAL_TTL_MS: Final = 30_000
 """How long a refusal is kept.

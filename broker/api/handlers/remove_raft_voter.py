@@ -5,7 +5,7 @@ Without a directory id (all zeros), the voter is removed whatever its directory 
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.api.handlers.add_raft_voter import check_cluster_id
 from broker.api.handlers.spec import HandlerSpec, RequestContext
@@ -16,9 +16,7 @@ from ottla.core.identifiers import NIL_UUID
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.remove_raft_voter_request import RemoveRaftVoterRequest
 from ottla.protocol.messages.remove_raft_voter_response import RemoveRaftVoterResponse
-
-if TYPE_CHECKING:
-    from broker.api.handlers.services import BrokerServices
+lazy from broker.api.handlers.services import BrokerServices
 
 CONTROLLER_TIMEOUT_MS: Final = 20_000
 """How long a response waits for the controller. The request has no time-out of its own."""

@@ -13,7 +13,7 @@ wrong.
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.api.handlers.spec import (
     CloseConnection,
@@ -39,9 +39,7 @@ from ottla.protocol.messages.sasl_authenticate_request import SaslAuthenticateRe
 from ottla.protocol.messages.sasl_authenticate_response import SaslAuthenticateResponse
 from ottla.protocol.messages.sasl_handshake_request import SaslHandshakeRequest
 from ottla.protocol.messages.sasl_handshake_response import SaslHandshakeResponse
-
-if TYPE_CHECKING:
-    from broker.api.handlers.services import BrokerServices
+lazy from broker.api.handlers.services import BrokerServices
 
 _CORRELATION_ID_BYTES: Final = 4
 

@@ -26,10 +26,16 @@ from ottla.core.health.load import BrokerLoad
 from ottla.core.health.problems import Problem
 from storage.process.measures import ErrorCounts
 from storage.process.slicing import SharedLoopTimeBudget
+lazy from broker.api.fetching.settings import FetchSettings
+lazy from broker.control.settings import ControlSettings
+lazy from broker.coordinators.groups.settings import GroupSettings
+lazy from broker.schemas.follower import SchemasTopicReplayer
+lazy from broker.settings.node import IdentitySettings
+lazy from controller.metadata.state import ClusterState
+lazy from controller.settings import ControllerSettings
 
-if TYPE_CHECKING:
+if TYPE_CHECKING:  # `dataclass` would resolve a lazy name
     from broker.api.discovery.peer_check import LeaderLivenessCheck
-    from broker.api.fetching.settings import FetchSettings
     from broker.api.handlers.lazy_mirror import LazyMirror
     from broker.api.quotas.client_quotas import ClientQuotas
     from broker.api.security.delegation_tokens import DelegationTokens
@@ -38,9 +44,7 @@ if TYPE_CHECKING:
     from broker.confirmation.confirmation import Confirmation
     from broker.control.client import ControllerClient
     from broker.control.metadata_cache import MetadataCache
-    from broker.control.settings import ControlSettings
     from broker.coordinators.groups.group_coordinator import GroupCoordinator
-    from broker.coordinators.groups.settings import GroupSettings
     from broker.coordinators.transactions.admission import TransactionVerifier
     from broker.coordinators.transactions.interfaces import PartitionVerificationChannel
     from broker.coordinators.transactions.marker_writer import MarkerWriter
@@ -49,14 +53,10 @@ if TYPE_CHECKING:
     from broker.repair.service import RepairService
     from broker.replication.manager import ReplicaManager
     from broker.replication.remote_ends import RemoteOffsetCache
-    from broker.schemas.follower import SchemasTopicReplayer
-    from broker.settings.node import IdentitySettings
     from broker.shares.lazy import LazyShareGroups, LazyShareLeader
     from broker.shares.state.interfaces import ShareStates
     from broker.shares.state.share_coordinator import ShareCoordinator
     from broker.tls.peers import RevocationListMonitor
-    from controller.metadata.state import ClusterState
-    from controller.settings import ControllerSettings
     from ottla.core.clock import Clock
     from storage.scrubbing.scrubber import Scrubber
 

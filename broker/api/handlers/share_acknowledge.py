@@ -8,7 +8,6 @@ The response waits until the share coordinator has committed the acknowledgement
 from __future__ import annotations
 
 from functools import partial
-from typing import TYPE_CHECKING
 
 from broker.api.handlers.share_requests import (
     ACCESS,
@@ -31,9 +30,7 @@ from ottla.protocol.messages.share_acknowledge_response import (
     ShareAcknowledgeTopicResponse,
 )
 from storage.process.slicing import paced
-
-if TYPE_CHECKING:
-    from broker.api.handlers.services import BrokerServices
+lazy from broker.api.handlers.services import BrokerServices
 
 
 def handle(

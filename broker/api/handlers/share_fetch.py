@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import asyncio
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.api.handlers.share_requests import (
     ACCESS,
@@ -41,9 +41,7 @@ from ottla.protocol.messages.share_fetch_response import (
 )
 from storage.process.slicing import paced
 from storage.segments.slices import MemorySlice
-
-if TYPE_CHECKING:
-    from broker.api.handlers.services import BrokerServices
+lazy from broker.api.handlers.services import BrokerServices
 
 _BATCH_OPTIMIZED_MODE: Final = 0
 _RECORD_LIMIT_MODE: Final = 1

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.api.handlers.spec import HandlerSpec, Reply, RequestContext
 from broker.api.security.access import Operation, RequiredAccess, ResourceType
@@ -21,9 +21,7 @@ from ottla.protocol.messages.share_group_heartbeat_response import (
     TopicPartitions,
 )
 from storage.process.slicing import paced
-
-if TYPE_CHECKING:
-    from broker.api.handlers.services import BrokerServices
+lazy from broker.api.handlers.services import BrokerServices
 
 _DESCRIBE_TOPIC_ACCESS: Final = RequiredAccess(
     Operation.DESCRIBE, ResourceType.TOPIC, checked_by_handler=True

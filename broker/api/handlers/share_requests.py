@@ -9,7 +9,7 @@ have taken over.
 from __future__ import annotations
 
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.api.discovery.endpoints import LeaderHint, leader_hint
 from broker.api.handlers.spec import RequestContext
@@ -24,11 +24,9 @@ from broker.shares.state.interfaces import SharePartitionKey
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
 from storage.process.slicing import pause
-
-if TYPE_CHECKING:
-    from broker.api.handlers.services import BrokerServices
-    from ottla.protocol.messages.share_acknowledge_request import ShareAcknowledgeRequest
-    from ottla.protocol.messages.share_fetch_request import ShareFetchRequest
+lazy from broker.api.handlers.services import BrokerServices
+lazy from ottla.protocol.messages.share_acknowledge_request import ShareAcknowledgeRequest
+lazy from ottla.protocol.messages.share_fetch_request import ShareFetchRequest
 
 MEMBER_ID_CHARACTERS_MAX: Final = 36
 """The maximum length of a member id, which is that of a UUID, as in Kafka."""

@@ -8,17 +8,14 @@ adds the times since the last offset commit and the last assignment.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from typing import TYPE_CHECKING
 
 from broker.api.configs.entries import node_status_entry
 from broker.api.security.access import Operation, ResourceType
 from ottla.core.health.silence import ConsumerIdleTimes, ConsumerPartitionKey
 from storage.process.slicing import paced
-
-if TYPE_CHECKING:
-    from broker.api.handlers.services import BrokerServices
-    from broker.api.security.session import Session
-    from ottla.protocol.messages.describe_configs_response import DescribeConfigsResourceResult
+lazy from broker.api.handlers.services import BrokerServices
+lazy from broker.api.security.session import Session
+lazy from ottla.protocol.messages.describe_configs_response import DescribeConfigsResourceResult
 
 
 def consumer_idle_time_entries(

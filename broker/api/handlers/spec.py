@@ -21,18 +21,17 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
 from importlib import import_module
-from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
+from typing import Any, TypeAlias, TypeVar
 
+from broker.api.quotas.table import QuotaKind
 from broker.api.security.session import Session, client_log_label
+from broker.confirmation.verdict import Verdict
 from ottla.core.errors import ErrorCode, OttlaError
 from ottla.protocol.api import ApiKey, api_spec
 from ottla.protocol.message import Message
-
-if TYPE_CHECKING:
-    from broker.api.handlers.services import BrokerServices
-    from broker.api.quotas.table import QuotaClient, QuotaKind
-    from broker.api.security.access import RequiredAccess
-    from broker.confirmation.verdict import Verdict
+lazy from broker.api.handlers.services import BrokerServices
+lazy from broker.api.quotas.table import QuotaClient
+lazy from broker.api.security.access import RequiredAccess
 
 
 @dataclass(slots=True)  # not frozen, which would cost a microsecond per request

@@ -8,7 +8,7 @@ A group that is named twice is described once, so that a small request cannot ca
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.api.handlers.spec import HandlerSpec, Reply, RequestContext
 from broker.api.security.access import Operation, RequiredAccess, ResourceType
@@ -37,9 +37,7 @@ from ottla.protocol.messages import streams_group_describe_response as wire
 from ottla.protocol.messages import streams_group_topology_description_update_request as stored
 from ottla.protocol.messages.streams_group_describe_request import StreamsGroupDescribeRequest
 from storage.process.slicing import paced
-
-if TYPE_CHECKING:
-    from broker.api.handlers.services import BrokerServices
+lazy from broker.api.handlers.services import BrokerServices
 
 DESCRIPTION_NOT_STORED: Final = 1
 DESCRIPTION_AVAILABLE: Final = 3

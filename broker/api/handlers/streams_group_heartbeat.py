@@ -11,7 +11,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.api.configs.topic_policy import TopicPolicy
 from broker.api.handlers.spec import HandlerSpec, Reply, RequestContext
@@ -46,9 +46,7 @@ from ottla.protocol.messages.streams_group_heartbeat_request import (
     TaskOffset,
 )
 from storage.process.slicing import paced
-
-if TYPE_CHECKING:
-    from broker.api.handlers.services import BrokerServices
+lazy from broker.api.handlers.services import BrokerServices
 
 CLIENT_TAGS_MAX: Final = 100
 CREATED_PARTITIONS_MAX: Final = 1_000

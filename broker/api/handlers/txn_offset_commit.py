@@ -17,7 +17,6 @@ the verification tells `TxnOffsetsWatchdog` (librdkafka.py) that the offsets hav
 from __future__ import annotations
 
 from functools import partial
-from typing import TYPE_CHECKING
 
 from broker.api.handlers.late_requests import refuse_if_possibly_stale
 from broker.api.handlers.librdkafka import is_librdkafka
@@ -41,9 +40,7 @@ from ottla.protocol.messages.txn_offset_commit_response import (
     TxnOffsetCommitResponseTopic,
 )
 from storage.process.slicing import paced
-
-if TYPE_CHECKING:
-    from broker.api.handlers.services import BrokerServices
+lazy from broker.api.handlers.services import BrokerServices
 
 _TOPIC_ID_VERSION = 6
 _IMPLICIT_ADD_VERSION = 5

@@ -7,7 +7,7 @@ is also refused if the broker may have the only copy of committed records.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.api.handlers.spec import HandlerSpec, RequestContext
 from broker.api.security.access import Operation, RequiredAccess, ResourceType
@@ -17,9 +17,7 @@ from ottla.core.errors import ProtocolError
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.unregister_broker_request import UnregisterBrokerRequest
 from ottla.protocol.messages.unregister_broker_response import UnregisterBrokerResponse
-
-if TYPE_CHECKING:
-    from broker.api.handlers.services import BrokerServices
+lazy from broker.api.handlers.services import BrokerServices
 
 CONTROLLER_TIMEOUT_MS: Final = 30_000
 

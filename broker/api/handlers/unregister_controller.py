@@ -6,7 +6,7 @@ active controller decides (controller/active/voters.py).
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.api.handlers.spec import HandlerSpec, RequestContext
 from broker.api.security.access import Operation, RequiredAccess, ResourceType
@@ -15,9 +15,7 @@ from ottla.core.errors import ProtocolError
 from ottla.protocol.api import ApiKey
 from ottla.protocol.messages.unregister_controller_request import UnregisterControllerRequest
 from ottla.protocol.messages.unregister_controller_response import UnregisterControllerResponse
-
-if TYPE_CHECKING:
-    from broker.api.handlers.services import BrokerServices
+lazy from broker.api.handlers.services import BrokerServices
 
 CONTROLLER_TIMEOUT_MS: Final = 20_000
 """How long a response waits for the controller. The request has no time-out of its own."""

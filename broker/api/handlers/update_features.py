@@ -9,7 +9,7 @@ result for each feature.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.api.handlers.spec import HandlerSpec, RequestContext
 from broker.api.security.access import Operation, RequiredAccess, ResourceType
@@ -26,9 +26,7 @@ from ottla.protocol.messages.update_features_response import (
     UpdateFeaturesResponse,
 )
 from storage.process.slicing import paced
-
-if TYPE_CHECKING:
-    from broker.api.handlers.services import BrokerServices
+lazy from broker.api.handlers.services import BrokerServices
 
 _UPGRADE_TYPE: Final = 1
 _DOWNGRADE_TYPES: Final = (2, 3)  # safe and unsafe; in Ottla, no downgrade loses metadata

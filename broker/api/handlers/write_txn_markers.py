@@ -10,7 +10,6 @@ source cluster ends that topic's transactions.
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING
 
 from broker.api.handlers.spec import HandlerSpec, RequestContext
 from broker.api.security.access import Operation, RequiredAccess, ResourceType
@@ -31,9 +30,7 @@ from ottla.protocol.messages.write_txn_markers_response import (
     WriteTxnMarkersResponse,
 )
 from storage.process.slicing import paced
-
-if TYPE_CHECKING:
-    from broker.api.handlers.services import BrokerServices
+lazy from broker.api.handlers.services import BrokerServices
 
 
 async def handle(

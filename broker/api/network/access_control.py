@@ -7,7 +7,6 @@ example for some of its topics. A *right* is a permission that ACLs grant.
 from __future__ import annotations
 
 from collections.abc import Awaitable
-from typing import TYPE_CHECKING
 
 from broker.api.handlers.spec import CloseConnection, Reply, RequestContext, Response
 from broker.api.network.exchange import Exchange, Route
@@ -19,10 +18,8 @@ from broker.api.security.permissions import is_fully_authorized, split_by_permis
 from ottla.core.identifiers import Uuid
 from ottla.protocol.message import Message
 from storage.process.slicing import register_check_after_pauses
-
-if TYPE_CHECKING:
-    from broker.api.audit.audit import Audit
-    from broker.api.handlers.services import BrokerServices
+lazy from broker.api.audit.audit import Audit
+lazy from broker.api.handlers.services import BrokerServices
 
 
 class AccessControl:

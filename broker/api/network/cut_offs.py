@@ -10,18 +10,15 @@ could otherwise pause in the middle of SCRAM, and finish with the old password l
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from broker.api.security.password_logins import limit_session_to_password
 from ottla.core.security.scram import ScramMechanism
-
-if TYPE_CHECKING:
-    from broker.api.network.listener import Server
-    from broker.api.security.cut_off_effects import BlockedUserDisconnects
-    from broker.api.security.session import Session
-    from broker.control.metadata_cache import MetadataCache, MetadataDelta
-    from controller.metadata.state import ClusterState
-    from ottla.core.clock import Clock
+lazy from broker.api.network.listener import Server
+lazy from broker.api.security.cut_off_effects import BlockedUserDisconnects
+lazy from broker.api.security.session import Session
+lazy from broker.control.metadata_cache import MetadataCache, MetadataDelta
+lazy from controller.metadata.state import ClusterState
+lazy from ottla.core.clock import Clock
 
 
 def disconnect_blocked_users(

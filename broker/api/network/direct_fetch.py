@@ -15,7 +15,7 @@ import asyncio
 from collections import OrderedDict
 from collections.abc import Callable, Iterable
 from time import perf_counter_ns
-from typing import TYPE_CHECKING, Final, TypeAlias, cast
+from typing import Final, TypeAlias, cast
 
 from broker.api import resolved
 from broker.api.fetching import wire
@@ -32,11 +32,9 @@ from ottla.protocol.message import Message
 from ottla.protocol.messages.fetch_response import FetchResponse
 from storage.process.memory import budget
 from storage.process.slicing import TURN_MS
-
-if TYPE_CHECKING:
-    from broker.api.handlers.services import BrokerServices
-    from broker.replication.interfaces import ConsumerVisibleOffsets
-    from broker.replication.partition import Partition
+lazy from broker.api.handlers.services import BrokerServices
+lazy from broker.replication.interfaces import ConsumerVisibleOffsets
+lazy from broker.replication.partition import Partition
 
 _INCREMENTAL_REQUEST_BYTES_MAX: Final = 8 * 1024
 _CHANGED_PARTITIONS_MAX: Final = 256

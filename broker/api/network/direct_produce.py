@@ -18,7 +18,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from struct import Struct
-from typing import TYPE_CHECKING, Final, cast
+from typing import Final, cast
 
 from broker.api.handlers.produce_batches import BATCHES_WITHOUT_PAUSE_MAX, Batch, PendingProduce
 from broker.api.kafka_fields import (
@@ -29,9 +29,7 @@ from broker.api.kafka_fields import (
 )
 from broker.api.network.exchange import Exchange
 from ottla.protocol.messages.produce_request import ProduceRequest, TopicProduceData
-
-if TYPE_CHECKING:
-    from broker.api.network.direct_fetch import DirectRequestContext
+lazy from broker.api.network.direct_fetch import DirectRequestContext
 
 VERSIONS: Final = range(5, 14)
 _FLEXIBLE_VERSION: Final = 9

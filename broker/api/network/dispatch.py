@@ -27,7 +27,7 @@ from collections.abc import Awaitable, Callable, Coroutine, Iterable, Sequence
 from functools import partial
 from struct import Struct
 from time import perf_counter_ns
-from typing import TYPE_CHECKING, Any, Final, cast
+from typing import Any, Final, cast
 
 from broker.api.handlers.spec import (
     CloseConnection,
@@ -61,10 +61,8 @@ from ottla.protocol.message import Message
 from ottla.protocol.messages.fetch_response import FetchResponse
 from ottla.protocol.stepwise import TEXT_BYTES_MAX, Stepwise, decode_if_short, has_more_elements
 from storage.process.slicing import Work, paced, pause, run_coroutine
-
-if TYPE_CHECKING:
-    from broker.api.audit.audit import Audit
-    from broker.api.handlers.services import BrokerServices
+lazy from broker.api.audit.audit import Audit
+lazy from broker.api.handlers.services import BrokerServices
 
 logger = logging.getLogger(__name__)
 

@@ -14,7 +14,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from struct import Struct
 from time import perf_counter_ns
-from typing import TYPE_CHECKING, Any, Final, TypeAlias
+from typing import Any, Final, TypeAlias
 
 from broker.api import resolved
 from broker.api.handlers.spec import CloseConnection, EncodedResponse, HandlerSpec, RequestContext
@@ -27,9 +27,7 @@ from ottla.core.errors import InvariantError
 from ottla.core.system.logs import request_fields
 from storage.process.direct_future import DirectFuture
 from storage.process.measures import DurationHistogram
-
-if TYPE_CHECKING:
-    from broker.api.handlers.fetch_reader import FetchReader
+lazy from broker.api.handlers.fetch_reader import FetchReader
 
 CLIENT_ID_LENGTH_POSITION: Final = 8
 _CLASSIC_RESPONSE_HEADER_STRUCT: Final = Struct(">ii")

@@ -22,7 +22,7 @@ from __future__ import annotations
 
 import copy
 from collections.abc import Iterator, Set
-from typing import TYPE_CHECKING, Any, Final, TypeAlias, assert_never, cast
+from typing import Any, Final, TypeAlias, assert_never, cast
 
 from broker.api.configs.resources import TOPIC_TYPE
 from broker.api.discovery.referral import close_after_response
@@ -40,16 +40,14 @@ from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.api import ApiKey
 from ottla.protocol.entities import EntityType, entities
 from storage.process.slicing import paced, wait
-
-if TYPE_CHECKING:
-    from broker.api.handlers.services import BrokerServices
-    from broker.confirmation.verdict import Verdict
-    from broker.replication.partition import Partition
-    from controller.metadata.state import ClusterState, PartitionMetadata
-    from ottla.core.identifiers import Uuid
-    from ottla.protocol.messages.find_coordinator_request import FindCoordinatorRequest
-    from ottla.protocol.messages.list_offsets_request import ListOffsetsRequest
-    from ottla.protocol.messages.write_txn_markers_request import WriteTxnMarkersRequest
+lazy from broker.api.handlers.services import BrokerServices
+lazy from broker.confirmation.verdict import Verdict
+lazy from broker.replication.partition import Partition
+lazy from controller.metadata.state import ClusterState, PartitionMetadata
+lazy from ottla.core.identifiers import Uuid
+lazy from ottla.protocol.messages.find_coordinator_request import FindCoordinatorRequest
+lazy from ottla.protocol.messages.list_offsets_request import ListOffsetsRequest
+lazy from ottla.protocol.messages.write_txn_markers_request import WriteTxnMarkersRequest
 
 _TopicPartition: TypeAlias = tuple[str, int]
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from enum import Enum, auto
-from typing import TYPE_CHECKING, Any, Final, TypeAlias
+from typing import Any, Final, TypeAlias
 
 from broker.api.configs.resources import BROKER_LOGGER_TYPE, BROKER_TYPE
 from controller.metadata.state import ClusterState
@@ -18,10 +18,9 @@ from ottla.protocol.api import ApiKey
 from ottla.protocol.calls.call import Source
 from ottla.protocol.extensions.archive_names import CONFIRMATION
 from storage.process.slicing import paced
-
-if TYPE_CHECKING:
-    from ottla.protocol.messages.describe_configs_request import DescribeConfigsRequest
-    from ottla.protocol.messages.metadata_request import MetadataRequest
+lazy from ottla.protocol.calls.table import CALLS
+lazy from ottla.protocol.messages.describe_configs_request import DescribeConfigsRequest
+lazy from ottla.protocol.messages.metadata_request import MetadataRequest
 
 AnyRequest: TypeAlias = Any
 """A decoded request of any API. Its API key decides which fields it has."""
@@ -171,8 +170,6 @@ def _names_only_broker_resources(request: DescribeConfigsRequest) -> bool:
 
 
 def _confirmation_need_of_call(name: str) -> RequiredConfirmation:
-    from ottla.protocol.calls.table import CALLS  # imported late, for a faster start
-
     call = CALLS.get(name)
     # A call that is not in the table needs nothing.
     if call is None or call.reads_from is Source.BROKER:

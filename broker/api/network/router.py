@@ -18,7 +18,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
 from struct import Struct
-from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple, TypeAlias
 
 from broker.api import resolved
 from broker.api.fetching import wire
@@ -45,10 +45,8 @@ from ottla.core import checked
 from ottla.core.errors import DecodeError
 from ottla.protocol.api import ApiKey, api_spec, request_header_version, response_header_version
 from storage.process.measures import DurationHistogram
-
-if TYPE_CHECKING:
-    from broker.api.audit.audit import Audit
-    from broker.api.handlers.services import BrokerServices
+lazy from broker.api.audit.audit import Audit
+lazy from broker.api.handlers.services import BrokerServices
 
 _REQUEST_HEADER_STRUCT: Final = Struct(">hhih")
 CLIENT_ID_POSITION: Final = 10

@@ -5,7 +5,7 @@ from __future__ import annotations
 import ssl
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.api.network.store_path import KeyStorePath
 from broker.api.network.suites import OUTDATED_PROTOCOLS, PROTOCOLS
@@ -23,9 +23,7 @@ from broker.tls.certificates import (
 from broker.tls.peers import RevocationListMonitor
 from ottla.core.errors import ConfigError
 from storage.process.setting_fields import setting
-
-if TYPE_CHECKING:
-    from broker.api.network.served_chain import ServerCertificateChain
+lazy from broker.api.network.served_chain import ServerCertificateChain
 
 _CERTIFICATE_ERROR_REMEDIES: Final = {
     "certificate has expired": "renew it",
@@ -187,8 +185,6 @@ class ClientTlsSettings:
         )
 
     def _chain(self) -> ServerCertificateChain:
-        from broker.api.network.served_chain import ServerCertificateChain  # loads `cryptography`
-
         return ServerCertificateChain(self._certificate_path, self._authority_path)
 
     def _basic_server_context(self) -> ssl.SSLContext:

@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 import ssl
-from typing import TYPE_CHECKING, Self
+from typing import Self
 
 from broker.tls.files import ConvertibleTlsFilePath
 from ottla.core.errors import ConfigError
-
-if TYPE_CHECKING:
-    from ottla.client.settings.key_stores import Store
+lazy from ottla.client.settings import key_stores
+lazy from ottla.client.settings.key_stores import Store
 
 
 class KeyStorePath(ConvertibleTlsFilePath):
@@ -31,8 +30,6 @@ class KeyStorePath(ConvertibleTlsFilePath):
 
         Raises a ConfigError that names the file and its settings if the store cannot be used.
         """
-        from ottla.client.settings import key_stores
-
         if not key_stores.is_store(self):
             return None
         is_trust_store = self._key_password is None
@@ -60,8 +57,6 @@ class KeyStorePath(ConvertibleTlsFilePath):
 
         Returns False if the file is not a store.
         """
-        from ottla.client.settings import key_stores
-
         if (store := self.read()) is not None:
             key_stores.present(context, store, self)
         return store is not None

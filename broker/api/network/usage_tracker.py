@@ -5,13 +5,11 @@ from __future__ import annotations
 import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from ottla.core.health.client_usage import ClientKey, RecentUsage, Usage, add_usage, keep_busiest
 from storage.process.slicing import paced
-
-if TYPE_CHECKING:
-    from broker.api.security.session import Session
+lazy from broker.api.security.session import Session
 
 ROWS_MAX: Final = 512
 """The most rows of one table. `keep_busiest` must shrink so many within one turn of the loop."""

@@ -13,17 +13,15 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import replace
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from ottla.core.security.scram import ScramMechanism
-
-if TYPE_CHECKING:
-    from broker.api.security.sasl.authentication import Authentication
-    from broker.api.security.sasl.exchange import MatchedPassword
-    from broker.control.metadata_cache import MetadataCache
-    from broker.control.security_admin import ScramCredentialChanges
-    from controller.metadata.state import ClusterState
-    from ottla.core.clock import Clock
+lazy from broker.api.security.sasl.authentication import Authentication
+lazy from broker.api.security.sasl.exchange import MatchedPassword
+lazy from broker.control.metadata_cache import MetadataCache
+lazy from broker.control.security_admin import ScramCredentialChanges
+lazy from controller.metadata.state import ClusterState
+lazy from ottla.core.clock import Clock
 
 SPARED_MS: Final = 60_000
 

@@ -8,6 +8,8 @@ import re
 from dataclasses import dataclass
 from typing import Any, Final
 
+lazy from cryptography import x509
+
 from broker.api.security.distinguished_name import subject_name
 from controller.decisions.expressions import compile_regex
 
@@ -95,8 +97,6 @@ class PrincipalRules:
 
 def _check_empty_subject_allowed(certificate: bytes) -> None:
     """Raise ValueError if a certificate may not have an empty subject."""
-    from cryptography import x509
-
     extensions = x509.load_der_x509_certificate(certificate).extensions
     if len(extensions) and not any(
         extension.critical and isinstance(extension.value, x509.SubjectAlternativeName)

@@ -9,18 +9,15 @@ from __future__ import annotations
 import itertools
 from collections import defaultdict
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, Final, TypeAlias
+from typing import Any, Final, TypeAlias
+lazy import asyncio
 
 from broker.api.quotas.client_quotas import quota_client_of
 from broker.api.quotas.table import QuotaClient
 from broker.api.security.access import Operation, ResourceType
 from broker.ports.addresses import Address
-
-if TYPE_CHECKING:
-    import asyncio
-
-    from broker.api.security.sasl.authentication import Authentication
-    from ottla.core.security.authorization import ClientRules
+lazy from broker.api.security.sasl.authentication import Authentication
+lazy from ottla.core.security.authorization import ClientRules
 
 ANONYMOUS: Final = "User:ANONYMOUS"
 """The principal of a client that did not authenticate."""

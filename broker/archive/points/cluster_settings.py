@@ -12,7 +12,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.archive.notes import OperatorNotes
 from broker.archive.points.topic_defaults import BUILT_IN_DEFAULTS
@@ -44,10 +44,7 @@ from storage.archive.manifests import read_bytes_at_location
 from storage.archive.store import ArchiveError, DamagedObject, Store
 from storage.generated.archive_pb2 import Manifest
 from storage.process.slicing import paced, sorted_with_pauses
-
-if TYPE_CHECKING:
-    from broker.control.client import ControllerClient
-
+lazy from broker.control.client import ControllerClient
 
 TIMEOUT_MS: Final = 15_000
 IN_FLIGHT_COMMANDS_MAX: Final = 32

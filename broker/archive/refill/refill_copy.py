@@ -16,7 +16,7 @@ import asyncio
 import logging
 from collections.abc import AsyncIterator, Awaitable, Callable
 from functools import partial
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.record.build import empty_batch
@@ -29,9 +29,7 @@ from storage.generated.archive_pb2 import Partition as ArchivedPartition
 from storage.process.slicing import Work
 from storage.segments.epochs import LeaderEpochCache
 from storage.segments.indexes import RELATIVE_OFFSET_MAX
-
-if TYPE_CHECKING:
-    from broker.replication.partition import Partition
+lazy from broker.replication.partition import Partition
 
 logger = logging.getLogger(__name__)
 

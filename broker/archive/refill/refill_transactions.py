@@ -16,7 +16,7 @@ import asyncio
 import contextlib
 import logging
 from collections.abc import Awaitable, Callable, Container, Sequence
-from typing import TYPE_CHECKING, Final, Protocol
+from typing import Final, Protocol
 
 from broker.archive.cuts import CALL_MS_MAX, TRANSACTION_STATE_TOPIC, BrokerCall
 from broker.generated import archiving_pb2 as pb
@@ -24,12 +24,10 @@ from ottla.core.clock import client_timestamp_ms, node_timestamp_ms
 from ottla.core.errors import ProtocolError
 from ottla.record.control import end_transaction_batch
 from storage.archive import layout
-
-if TYPE_CHECKING:
-    from broker.replication.partition import Partition
-    from controller.metadata.state import ClusterState
-    from storage.generated.archive_pb2 import Manifest
-    from storage.generated.archive_pb2 import Partition as ArchivedPartition
+lazy from broker.replication.partition import Partition
+lazy from controller.metadata.state import ClusterState
+lazy from storage.generated.archive_pb2 import Manifest
+lazy from storage.generated.archive_pb2 import Partition as ArchivedPartition
 
 logger = logging.getLogger(__name__)
 

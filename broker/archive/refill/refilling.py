@@ -33,7 +33,7 @@ import logging
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.archive.cuts import TRANSACTION_STATE_TOPIC
 from broker.archive.membership import ArchiveOwnershipError
@@ -50,16 +50,14 @@ from ottla.core.health.steps import Action, manual_step
 from storage.archive.store import ArchiveError, DamagedObject
 from storage.config import NEVER
 from storage.directories.directory import StopState
-
-if TYPE_CHECKING:
-    from broker.archive.cuts import BrokerCall
-    from broker.archive.remote import RemoteTier
-    from broker.replication.leader.cold_reads import SliceReader
-    from broker.replication.partition import Partition
-    from controller.metadata.state import PartitionMetadata
-    from ottla.core.clock import Clock
-    from storage.generated.archive_pb2 import Partition as Archived
-    from storage.log.log import Log
+lazy from broker.archive.cuts import BrokerCall
+lazy from broker.archive.remote import RemoteTier
+lazy from broker.replication.leader.cold_reads import SliceReader
+lazy from broker.replication.partition import Partition
+lazy from controller.metadata.state import PartitionMetadata
+lazy from ottla.core.clock import Clock
+lazy from storage.generated.archive_pb2 import Partition as Archived
+lazy from storage.log.log import Log
 
 logger = logging.getLogger(__name__)
 

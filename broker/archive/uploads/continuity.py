@@ -17,7 +17,7 @@ import contextlib
 from bisect import bisect_right
 from collections.abc import Iterable
 from functools import partial
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 from weakref import WeakKeyDictionary
 
 from broker.archive.uploads.extent_copy import UploadThrottle, VerifyingExtentCopier
@@ -31,10 +31,8 @@ from storage.errors import DamagedBatch
 from storage.generated.archive_pb2 import Extent, Partition
 from storage.lookups import run_lookup
 from storage.process.slicing import Work, paced
-
-if TYPE_CHECKING:
-    from broker.replication.leader.cold_reads import SliceReader
-    from storage.log.log import Log, LogSlice
+lazy from broker.replication.leader.cold_reads import SliceReader
+lazy from storage.log.log import Log, LogSlice
 
 RETRY_MS: Final = 1_000
 

@@ -18,7 +18,7 @@ import logging
 from collections.abc import Callable, Iterable
 from functools import partial
 from itertools import islice
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from broker.archive.cuts import LeaderOffsets
 from broker.archive.uploads import planning, uploader
@@ -29,11 +29,9 @@ from ottla.core.errors import ProtocolError
 from storage.generated.archive_pb2 import Partition as ArchivedPartition
 from storage.manager.open_logs import PartitionKey
 from storage.process.slicing import Work, paced
-
-if TYPE_CHECKING:
-    from broker.replication.manager import ReplicaManager
-    from broker.replication.partition import Partition
-    from controller.metadata.state import ClusterState
+lazy from broker.replication.manager import ReplicaManager
+lazy from broker.replication.partition import Partition
+lazy from controller.metadata.state import ClusterState
 
 logger = logging.getLogger(__name__)
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Callable, Iterable
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from crc32c import crc32c
 
@@ -19,9 +19,7 @@ from storage.process.slicing import STEPS_BEFORE_FIRST_PAUSE, pause, wait
 from storage.segments.checking import SliceCrcChecker
 from storage.segments.slices import BufferFillingSlice, LogSlice
 from storage.vfs import read_cached_into
-
-if TYPE_CHECKING:
-    from broker.replication.leader.cold_reads import SliceReader
+lazy from broker.replication.leader.cold_reads import SliceReader
 
 STEP_BYTES: Final = 128 * 1024
 """A slow upload pauses after this many bytes. Copying a whole extent at once would delay producers

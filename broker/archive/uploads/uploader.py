@@ -21,7 +21,7 @@ import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Hashable
 from functools import partial
-from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
+from typing import Final, NamedTuple, Protocol
 
 from broker.archive.cuts import REFILLING_HIGH_WATERMARK
 from broker.archive.uploads.continuity import first_difference
@@ -39,11 +39,9 @@ from storage.generated.archive_pb2 import Extent
 from storage.generated.archive_pb2 import Partition as ArchivedPartition
 from storage.lookups import run_lookup
 from storage.process.slicing import ITEMS_PER_TURN, Work, paced
-
-if TYPE_CHECKING:
-    from broker.replication.leader.cold_reads import SliceReader
-    from broker.replication.partition import Partition
-    from storage.log.log import Log, LogSlice
+lazy from broker.replication.leader.cold_reads import SliceReader
+lazy from broker.replication.partition import Partition
+lazy from storage.log.log import Log, LogSlice
 
 SMALL_EXTENT_BYTES: Final = 1024 * 1024
 """An extent below this size is soon merged with others. Small extents are stored in separate

@@ -12,6 +12,7 @@ from typing import Any, Final, TypeAlias
 from broker.coordinators.groups.classic.kind import ClassicKind
 from broker.coordinators.groups.consumer.kind import ConsumerKind
 from broker.coordinators.groups.kind import GroupTypeHandler
+lazy from broker.coordinators.groups.streams.kind import StreamsKind
 
 GroupKindClasses: TypeAlias = tuple[type[GroupTypeHandler[Any]], ...]
 
@@ -34,6 +35,4 @@ def all_kinds() -> GroupKindClasses:
     The first call imports the kinds that are rarely used. Importing them earlier would delay the
     start of a node.
     """
-    from broker.coordinators.groups.streams.kind import StreamsKind
-
     return (*EAGERLY_LOADED_KINDS, *(load() for load in _KIND_LOADERS), StreamsKind)

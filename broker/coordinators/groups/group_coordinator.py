@@ -24,7 +24,7 @@ from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Se
 from dataclasses import replace
 from functools import partial
 from itertools import batched
-from typing import TYPE_CHECKING, Any, Final, Protocol
+from typing import Any, Final, Protocol
 
 from broker.control.metadata_cache import MetadataDelta
 from broker.coordinators.groups.idle_groups import UnusedGroups, choose_deletions, limit_problems
@@ -68,9 +68,7 @@ from ottla.core.levels import Level
 from ottla.protocol.extensions.deleted_topics import is_deleted_name
 from storage.process.memory import budget
 from storage.process.slicing import Work, paced
-
-if TYPE_CHECKING:
-    from broker.coordinators.groups.mirrored_offsets import MirroredOffsetUpdate
+lazy from broker.coordinators.groups.mirrored_offsets import MirroredOffsetUpdate
 
 
 class Replicas(Protocol):

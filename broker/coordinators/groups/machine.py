@@ -14,7 +14,7 @@ from __future__ import annotations
 from collections.abc import Callable, Container, Mapping, Sequence
 from enum import Enum, auto
 from itertools import chain
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from broker.coordinators.groups import records
 from broker.coordinators.groups.all_kinds import EAGERLY_LOADED_KINDS, GroupKindClasses, all_kinds
@@ -62,9 +62,7 @@ from broker.coordinators.runtime.machine import DecisionEffects, DecisionTime, R
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
 from storage.process.slicing import no_pauses, paced, pause
-
-if TYPE_CHECKING:
-    from broker.coordinators.groups.mirrored_offsets import MirroredOffsets, MirroredOffsetUpdate
+lazy from broker.coordinators.groups.mirrored_offsets import MirroredOffsets, MirroredOffsetUpdate
 
 GROUPS_PER_TURN: Final = 100
 OFFSETS_PER_DEADLINE_CALL: Final = 5_000
@@ -352,8 +350,6 @@ class GroupStateMachine:
         It is created on first use.
         """
         if self._mirrored is None:
-            from broker.coordinators.groups.mirrored_offsets import MirroredOffsets
-
             self._mirrored = MirroredOffsets(self.offsets, self.pending, self._context)
         return self._mirrored
 

@@ -34,17 +34,15 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final, Protocol, TypeAlias
+from typing import Final, Protocol, TypeAlias
 
 from broker.coordinators.transactions.interfaces import PartitionVerificationChannel, TopicPartition
 from broker.replication.interfaces import LeaderAppendResult, TransactionVerification
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
 from storage.log.message_rules import PreparedBatch
-
-if TYPE_CHECKING:
-    from broker.replication.replica.admissions import PendingTransactionChecks
-    from storage.log.log import Log
+lazy from broker.replication.replica.admissions import PendingTransactionChecks
+lazy from storage.log.log import Log
 
 WAITING_BATCHES_MAX: Final = 64
 """Limit for the waiting batches of one producer at one partition. Clients send five at a time."""

@@ -30,7 +30,7 @@ from broker.rpc.channels import InternalChannels
 from controller.metadata.state import PartitionMetadata
 from ottla.core.errors import ErrorCode, ProtocolError
 
-if TYPE_CHECKING:
+if TYPE_CHECKING:  # only type checkers know this name
     from broker.generated.transactions_pb2_grpc import TransactionsAsyncStub
 
 RPC_TIMEOUT_SECONDS: Final = 10.0

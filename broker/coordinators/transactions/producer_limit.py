@@ -21,7 +21,7 @@ import asyncio
 import logging
 from collections import Counter
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from ottla.core.clock import Clock
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
@@ -30,12 +30,10 @@ from ottla.core.health.steps import Action, Step, command_step, manual_step
 from ottla.record.batch import read_header
 from storage.process.slicing import for_each_in_slices
 from storage.producers.state import Producer
-
-if TYPE_CHECKING:
-    from broker.coordinators.transactions.settings import TransactionSettings
-    from broker.replication.partition import Partition
-    from storage.log.log import Log
-    from storage.manager.ageing import ExpiryScheduler
+lazy from broker.coordinators.transactions.settings import TransactionSettings
+lazy from broker.replication.partition import Partition
+lazy from storage.log.log import Log
+lazy from storage.manager.ageing import ExpiryScheduler
 
 logger = logging.getLogger(__name__)
 

@@ -19,7 +19,7 @@ import math
 import time
 from collections import OrderedDict
 from collections.abc import Callable, Iterator
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from broker.api.network.listener import Server
 from broker.confirmation.verdict import UNCONFIRMED_BROKER_MESSAGE, Verdict
@@ -45,11 +45,9 @@ from broker.server.broker import Broker
 from broker.tls.certificates import ReloadingPemValue
 from ottla.core.errors import ErrorCode, ProtocolError
 from storage.process.slicing import Work, run_coroutine
-
-if TYPE_CHECKING:
-    from broker.api.security.session import Session
-    from broker.schemas.follower import SchemasTopicReplayer
-    from broker.schemas.store import SchemaStore
+lazy from broker.api.security.session import Session
+lazy from broker.schemas.follower import SchemasTopicReplayer
+lazy from broker.schemas.store import SchemaStore
 
 CONCURRENT_CALLS_PER_BROKER_MAX: Final = 4_096
 """The most calls of one other broker that are served at once. Many wait for replicas or records."""
@@ -211,9 +209,6 @@ class Gateway:
     def _load_schemas(self) -> _SchemaStoreAndFollower:
         """Return the schema registry's store and follower, which are created on first use."""
         if self._schemas is None:
-            from broker.schemas.follower import SchemasTopicReplayer
-            from broker.schemas.store import SchemaStore
-
             services, settings = self.broker.services, self.broker.settings
             store = SchemaStore(
                 topic=settings.web.schemas_topic,

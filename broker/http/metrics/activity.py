@@ -7,13 +7,11 @@ log segments and committed offsets.
 from __future__ import annotations
 
 from collections.abc import Hashable, Iterable
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from ottla.core.clock import Clock
 from ottla.core.health.definitions import ACTIVE_MS
-
-if TYPE_CHECKING:
-    from broker.coordinators.groups.lag_cache import LagCache
+lazy from broker.coordinators.groups.lag_cache import LagCache
 
 IDLE_RANK: Final = 64
 """The rank of everything that is not active. All other ranks are lower."""

@@ -13,15 +13,12 @@ The *coordinator* is the broker that writes the manifest.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
 
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 
 from broker.http.metrics.families import Family
-
-if TYPE_CHECKING:
-    from broker.archive.service import Archive
-    from storage.archive.reading import ArchiveReader
+lazy from broker.archive.service import Archive
+lazy from storage.archive.reading import ArchiveReader
 
 
 def archive_families(archive: Archive) -> Iterator[Family | None]:

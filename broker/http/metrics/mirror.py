@@ -4,14 +4,11 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Iterator
-from typing import TYPE_CHECKING
 
 from prometheus_client.core import GaugeMetricFamily
 
 from broker.http.metrics.families import Family
-
-if TYPE_CHECKING:
-    from ottla.protocol.calls.mirror import LinkStatus
+lazy from ottla.protocol.calls.mirror import LinkStatus
 
 
 def mirror_families(statuses: Iterable[LinkStatus]) -> Iterator[Family]:

@@ -8,30 +8,33 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Callable, Iterable, Sequence
-from typing import TYPE_CHECKING, Any, Final, TypeAlias
+from typing import Any, Final
 
 from broker.http.metrics.activity import ScrapeHistory
 from broker.http.monitoring_access import MonitoringAccess
 from broker.http.routes import HttpRequest, HttpResponse
 from broker.ports.fair_share import FairShareBudget
+lazy from broker.api.network.listener import Server
+lazy from broker.http.metrics.broker import broker_families
+lazy from broker.http.metrics.controller import controller_families
+lazy from broker.http.metrics.disks import disk_families
+lazy from broker.http.metrics.families import Family
+lazy from broker.http.metrics.load import load_families
+lazy from broker.http.metrics.node import certificate_families, node_families
+lazy from broker.http.metrics.page import MetricsPage
+lazy from broker.http.readiness import Readiness
+lazy from broker.server.broker import Broker
+lazy from broker.tls.certificates import ReloadingPemValue
+lazy from controller.quorum.raft_metadata_log import RaftMetadataLog
+lazy from controller.service import ControllerService
+lazy from ottla.core.clock import Clock
+lazy from ottla.core.health.load import BrokerLoad
+lazy from storage.directories.headroom import Headroom
+lazy from storage.manager.manager import LogManager
+lazy from storage.process.measures import LoopLagMonitor
+lazy from storage.work_counts import WorkCounts
 
-if TYPE_CHECKING:
-    from broker.api.network.listener import Server
-    from broker.http.metrics.families import Family
-    from broker.http.metrics.page import MetricsPage
-    from broker.http.readiness import Readiness
-    from broker.server.broker import Broker
-    from broker.tls.certificates import ReloadingPemValue
-    from controller.quorum.raft_metadata_log import RaftMetadataLog
-    from controller.service import ControllerService
-    from ottla.core.clock import Clock
-    from ottla.core.health.load import BrokerLoad
-    from storage.directories.headroom import Headroom
-    from storage.manager.manager import LogManager
-    from storage.process.measures import LoopLagMonitor
-    from storage.work_counts import WorkCounts
-
-    Collector: TypeAlias = Callable[[], Iterable[Family | None]]
+type Collector = Callable[[], Iterable[Family | None]]
 
 SCRAPES_PER_ADDRESS_MAX: Final = 16
 """The most concurrent scrapes from one address.
@@ -77,16 +80,12 @@ class MetricsRoute:
 
     def add_node(self, node_id: int, readiness: Readiness, lag: LoopLagMonitor) -> None:
         def collect() -> Iterable[Family | None]:
-            from broker.http.metrics.node import node_families
-
             return node_families(node_id, readiness, lag)
 
         self._collectors.append(collect)
 
     def add_certificates(self, certificates: Sequence[ReloadingPemValue[Any]]) -> None:
         def collect() -> Iterable[Family | None]:
-            from broker.http.metrics.node import certificate_families
-
             return certificate_families(certificates)
 
         self._collectors.append(collect)
@@ -104,8 +103,6 @@ class MetricsRoute:
         broker.services.lacks_metrics_token = self._access.lacks_token
 
         def collect() -> Iterable[Family | None]:
-            from broker.http.metrics.broker import broker_families
-
             return broker_families(broker, logs, server, compaction, clock, history)
 
         self._collectors.append(collect)
@@ -118,8 +115,6 @@ class MetricsRoute:
         """
 
         def collect() -> Iterable[Family | None]:
-            from broker.http.metrics.disks import disk_families
-
             return disk_families([disk for source in self._disks for disk in source()])
 
         if not self._disks:
@@ -130,8 +125,6 @@ class MetricsRoute:
         """Add the broker's CPU load. `is_open` is whether the cluster has no access control."""
 
         def collect() -> Iterable[Family | None]:
-            from broker.http.metrics.load import load_families
-
             return load_families(report(), has_token=self._access.has_token, is_open=is_open)
 
         self._collectors.append(collect)
@@ -140,8 +133,6 @@ class MetricsRoute:
         self._access.cluster_has_acls = lambda: bool(service.image.state.acls)
 
         def collect() -> Iterable[Family | None]:
-            from broker.http.metrics.controller import controller_families
-
             names_topics = self._access.may_metrics_name_topics()
             return controller_families(quorum, service, names_topics=names_topics)
 
@@ -150,6 +141,4 @@ class MetricsRoute:
     def _import_metrics_page(self) -> MetricsPage:
         """Import everything that a page needs. It takes a tenth of a second, so it runs in a
         thread."""
-        from broker.http.metrics.page import MetricsPage
-
         return MetricsPage(self._collectors, self._started)

@@ -15,7 +15,7 @@ from collections import Counter
 from collections.abc import Callable, Container, Iterable, Iterator
 from itertools import islice
 from operator import itemgetter
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 
@@ -27,12 +27,10 @@ from broker.http.metrics.families import (
     OmittedSeriesCounts,
     label_text,
 )
-
-if TYPE_CHECKING:
-    from broker.replication.remote_ends import OffsetReport
-    from broker.shares.delivery.dead_letters.writer import DeadLetterWriter
-    from broker.shares.delivery.loaded import LoadedSharePartitions
-    from broker.shares.lag import SharePosition
+lazy from broker.replication.remote_ends import OffsetReport
+lazy from broker.shares.delivery.dead_letters.writer import DeadLetterWriter
+lazy from broker.shares.delivery.loaded import LoadedSharePartitions
+lazy from broker.shares.lag import SharePosition
 
 _COUNTERS: Final = (
     ("acquired", "ottla_share_acquired_records", "Deliveries of records, repeated ones included."),

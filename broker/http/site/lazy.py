@@ -12,7 +12,8 @@ import json
 import logging
 import ssl
 from http import HTTPStatus
-from typing import TYPE_CHECKING
+
+lazy from starlette.types import Receive, Scope, Send
 
 from broker.http.routes import (
     API_PATH,
@@ -28,13 +29,9 @@ from broker.server.settings import NodeSettings
 from broker.server.settings.exposure import decide_web_access_policy
 from ottla.core.system.installed_files import FilesReplaced, require_unchanged_files
 from storage.process.interpreter import compute_in_thread
-
-if TYPE_CHECKING:
-    from starlette.types import Receive, Scope, Send
-
-    from broker.api.network.listener import Listener
-    from broker.http.gateway.gateway import Gateway
-    from broker.http.site.site import WebSite
+lazy from broker.api.network.listener import Listener
+lazy from broker.http.gateway.gateway import Gateway
+lazy from broker.http.site.site import WebSite
 
 logger = logging.getLogger(__name__)
 
@@ -117,8 +114,6 @@ class LazySite:
 
     def _load(self) -> WebSite:
         require_unchanged_files()
-        from broker.http.site.site import WebSite
-
         assert self._opened is not None
         return WebSite(*self._opened, self._exposure, self._settings)
 

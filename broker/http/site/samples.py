@@ -9,10 +9,9 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
-if TYPE_CHECKING:  # the web process needs only `ClusterTrafficSample`
-    from broker.generated.gateway_pb2 import Pulse
+lazy from broker.generated.gateway_pb2 import Pulse
 
 _NS_PER_MS: Final = 1e6
 

@@ -20,14 +20,12 @@ import contextlib
 import hashlib
 import secrets
 from collections import OrderedDict
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.generated.gateway_pb2 import ConsoleSession
 from ottla.core.clock import client_timestamp_ms
 from ottla.core.errors import ProtocolError
-
-if TYPE_CHECKING:
-    from broker.http.gateway.gateway import Gateway
+lazy from broker.http.gateway.gateway import Gateway
 
 SESSIONS_MAX: Final = 5_000
 SESSIONS_PER_USER_MAX: Final = 20

@@ -14,7 +14,7 @@ import hmac
 import logging
 import secrets
 from collections.abc import AsyncIterator, Mapping
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 import msgspec
 from starlette.requests import Request
@@ -62,9 +62,7 @@ from broker.server.settings.exposure import WebAccessPolicy
 from ottla.core.clock import client_timestamp_ms
 from ottla.protocol.api import ApiKey
 from storage.process.memory import BufferKind, budget
-
-if TYPE_CHECKING:
-    from broker.http.site.sign_on import SingleSignOnFlow
+lazy from broker.http.site.sign_on import SingleSignOnFlow  # loads Authlib
 
 logger = logging.getLogger(__name__)
 
@@ -108,9 +106,7 @@ class WebSite:
         self.sessions = sessions
         self.sign_on: SingleSignOnFlow | None = None
         if settings.web.sign_on.issuer:
-            from broker.http.site import sign_on  # loads Authlib
-
-            self.sign_on = sign_on.SingleSignOnFlow(
+            self.sign_on = SingleSignOnFlow(
                 settings.web.sign_on,
                 requires_verified_email=settings.sasl.oauth.requires_verified_email,
             )

@@ -45,6 +45,7 @@ from ottla.core.identifiers import AUDIT_TOPIC
 from ottla.core.text.units import time_text
 from ottla.tools.local.doctor import HIDDEN_TOPICS_LABEL, diagnose
 from storage.process.slicing import Work, for_each_in_slices, paced, pause, run_coroutine
+lazy from broker.schemas.rights import actions_of
 
 AUDIT_PART_BYTES: Final = 512 * 1024
 _NO_AUDIT_LINES: Final = messages.AuditFilePart("", 0, b"")
@@ -84,8 +85,6 @@ class WebCallHandler:
         return await run_coroutine(self._dispatch_call(call))
 
     async def _append_schemas(self, call: messages.AppendSchemas) -> SchemasResponse:
-        from broker.schemas.rights import actions_of
-
         if self._settings.web.read_only:
             raise read_only.read_only_mode_problem()
         # Each action is a right that the records need. `Work` lets the event loop run meanwhile.

@@ -13,7 +13,7 @@ from collections import Counter, defaultdict
 from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.control.commands import await_controller
 from broker.mirror.copying.partition_copy import (
@@ -32,11 +32,9 @@ from broker.replication.throttle import UNLIMITED_RATE
 from controller.metadata.mirror_state import MirroredTopic, MirrorLink, MirrorState
 from ottla.core.errors import ProtocolError
 from storage.process.slicing import for_each_in_slices
-
-if TYPE_CHECKING:
-    from broker.mirror.context import MirrorContext
-    from broker.replication.partition import Partition
-    from ottla.core.identifiers import Uuid
+lazy from broker.mirror.context import MirrorContext
+lazy from broker.replication.partition import Partition
+lazy from ottla.core.identifiers import Uuid
 
 logger = logging.getLogger(__name__)
 

@@ -14,7 +14,7 @@ import asyncio
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import groupby, islice
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from broker.mirror.copying.cursor import OffsetRange
 from broker.mirror.copying.follow_ups import add_diverging_epochs, add_log_start_offsets
@@ -36,12 +36,10 @@ from ottla.protocol.messages.fetch_request import FetchPartition, FetchRequest, 
 from ottla.protocol.messages.fetch_response import FetchResponse, PartitionData
 from ottla.record.batch import LENGTH_OVERHEAD
 from storage.process.slicing import for_each_in_slices
-
-if TYPE_CHECKING:
-    from ottla.client.connections.cluster import Cluster
-    from ottla.client.connections.connection import Connection
-    from ottla.client.connections.leaders import TopicPartition
-    from ottla.core.clock import Clock
+lazy from ottla.client.connections.cluster import Cluster
+lazy from ottla.client.connections.connection import Connection
+lazy from ottla.client.connections.leaders import TopicPartition
+lazy from ottla.core.clock import Clock
 
 RESPONSE_BYTES_MAX: Final = 8 << 20
 LINK_BUFFERED_BYTES_MAX: Final = 24 << 20

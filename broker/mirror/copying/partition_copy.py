@@ -12,7 +12,7 @@ import asyncio
 import logging
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.mirror.copying.batches import (
     CannotCopy,
@@ -35,13 +35,11 @@ from broker.mirror.copying.cursor import (
 from broker.mirror.copying.lag import TimeLagTracker
 from broker.replication.leader.copied_batches import append_mirrored, start_log_at
 from ottla.core.errors import DecodeError, ProtocolError
+from ottla.core.identifiers import Uuid
 from ottla.protocol.messages.fetch_request import FetchPartition
 from storage.log.expiry import age_reference_timestamp_ms
 from storage.lookups import run_lookup
-
-if TYPE_CHECKING:
-    from broker.replication.partition import Partition
-    from ottla.core.identifiers import Uuid
+lazy from broker.replication.partition import Partition
 
 logger = logging.getLogger(__name__)
 

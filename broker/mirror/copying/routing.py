@@ -9,17 +9,15 @@ import asyncio
 import contextlib
 from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.mirror.copying.cursor import RECOPY_REMEDY
 from broker.mirror.copying.fetcher import Fetcher, LinkLimits, Route, describe_source_error
 from broker.mirror.source import Source, SourceError, SourceTopics
 from ottla.core.errors import ErrorCode
 from storage.process.slicing import for_each_in_slices
-
-if TYPE_CHECKING:
-    from broker.mirror.copying.partition_copy import PartitionCopy
-    from ottla.core.clock import Clock
+lazy from broker.mirror.copying.partition_copy import PartitionCopy
+lazy from ottla.core.clock import Clock
 
 METADATA_REFRESH_MS_MIN: Final = 250
 REFRESH_MS_MAX: Final = 5_000

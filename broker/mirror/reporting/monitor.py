@@ -12,7 +12,7 @@ import contextlib
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from broker.mirror import status
 from broker.mirror.calls import gather_or_cancel
@@ -38,13 +38,11 @@ from ottla.protocol.calls.mirror import (
     TopicStatus,
 )
 from storage.process.slicing import paced, run_coroutine
-
-if TYPE_CHECKING:
-    from broker.mirror.calls import AdminCall
-    from broker.mirror.context import MirrorContext
-    from broker.mirror.copying.copier import Copier
-    from broker.mirror.switches.late_writes import LateWriteWatcher
-    from broker.mirror.syncing.runner import LinkRunnerRegistry
+lazy from broker.mirror.calls import AdminCall
+lazy from broker.mirror.context import MirrorContext
+lazy from broker.mirror.copying.copier import Copier
+lazy from broker.mirror.switches.late_writes import LateWriteWatcher
+lazy from broker.mirror.syncing.runner import LinkRunnerRegistry
 
 INTERVAL_MS: Final = 3_000
 COLLECT_INTERVAL_MS_PER_PARTITION: Final = 15

@@ -10,7 +10,7 @@ import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Iterator, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, Final, TypeAlias
+from typing import Any, Final, TypeAlias
 
 from broker.archive.notes import OperatorNotes, join_names
 from broker.coordinators.groups.requests import FetchRequest as OffsetsRequest
@@ -40,10 +40,8 @@ from ottla.protocol.calls.mirror import (
     Selection,
 )
 from storage.process.slicing import paced, run_coroutine
-
-if TYPE_CHECKING:
-    from broker.mirror.calls import AdminCall
-    from broker.mirror.context import MirrorContext
+lazy from broker.mirror.calls import AdminCall
+lazy from broker.mirror.context import MirrorContext
 
 CommittedGroupOffsets: TypeAlias = dict[tuple[str, str, int], int]
 """Committed offsets, by group, topic and partition."""

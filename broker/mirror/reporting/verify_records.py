@@ -11,7 +11,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.mirror.copying.batches import build_gap_batches
 from broker.mirror.copying.comparison import compare
@@ -28,11 +28,9 @@ from ottla.protocol.calls.mirror import RecordComparison, RecordRange
 from ottla.protocol.messages.fetch_response import FetchResponse
 from ottla.protocol.parts import RecordsSource
 from ottla.record.batch import whole_batches
-
-if TYPE_CHECKING:
-    from broker.mirror.source import Source
-    from broker.replication.partition import Partition
-    from ottla.client.connections.cluster import Cluster
+lazy from broker.mirror.source import Source
+lazy from broker.replication.partition import Partition
+lazy from ottla.client.connections.cluster import Cluster
 
 CALL_DURATION_MS: Final = 3_000
 READ_BYTES: Final = 1 << 20

@@ -14,7 +14,7 @@ import contextlib
 from collections import defaultdict
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.mirror.source import Source, SourceError
 from broker.mirror.switches.late_writes import read_offset_ranges
@@ -45,9 +45,7 @@ from ottla.protocol.calls.mirror import Difference
 from ottla.protocol.calls.mirror_switch import PromotedTopic, SwitchReport, SwitchRequest
 from storage.config import LogConfig
 from storage.process.slicing import paced
-
-if TYPE_CHECKING:
-    from broker.mirror.context import MirrorContext
+lazy from broker.mirror.context import MirrorContext
 
 SOURCE_WAIT_MS_MAX: Final = 3_000
 """How long to wait for the source.

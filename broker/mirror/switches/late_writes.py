@@ -15,7 +15,7 @@ import logging
 from collections import Counter
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.mirror.differences import exclusion_step
 from broker.mirror.source import Source, SourceError, SourceTopics, read_topics
@@ -34,9 +34,7 @@ from ottla.core.health.problems import Problem, ProblemKind, named
 from ottla.protocol.calls.mirror import Action, Selection
 from ottla.protocol.calls.mirror_switch import LinkPromotion, PromotedTopic
 from storage.process.slicing import Work
-
-if TYPE_CHECKING:
-    from broker.mirror.context import MirrorContext
+lazy from broker.mirror.context import MirrorContext
 
 logger = logging.getLogger(__name__)
 

@@ -16,7 +16,7 @@ import contextlib
 from collections.abc import Callable, Collection, Iterator
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.mirror.calls import gather_or_cancel
 from broker.mirror.differences import delete_groups_command, exclude_topics_command
@@ -54,10 +54,8 @@ from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.health.problems import named
 from ottla.protocol.calls.mirror import PROBLEM, TOPICS, SourceClient
 from ottla.protocol.calls.mirror_switch import PromotedTopic, SwitchReport, SwitchRequest
-
-if TYPE_CHECKING:
-    from broker.mirror.context import MirrorContext
-    from broker.mirror.syncing.runner import LinkRunner
+lazy from broker.mirror.context import MirrorContext
+lazy from broker.mirror.syncing.runner import LinkRunner
 
 SAMPLE_INTERVAL_MS: Final = 1_500
 """The time between two samples. It exceeds the pause of a client that writes or commits once a

@@ -24,7 +24,7 @@ import json
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from fnmatch import fnmatchcase
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.archive.notes import join_names
 from broker.mirror.definition import changed_link, new_link
@@ -75,9 +75,7 @@ from ottla.protocol.calls.mirror_switch import (
     ReverseRequest,
 )
 from storage.config import LogConfig
-
-if TYPE_CHECKING:
-    from broker.mirror.context import MirrorContext
+lazy from broker.mirror.context import MirrorContext
 
 UNFINISHED_REVERSAL_REASON: Final = "its reversal has not ended; repeat 'ottla mirror reverse'"
 DIVERGED_TOPIC_PREFIX: Final = "diverged-"

@@ -7,7 +7,6 @@ This cluster is the former source, and the promoted cluster becomes its source.
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable
-from typing import TYPE_CHECKING
 
 from broker.mirror.differences import Differences
 from broker.mirror.source import Source
@@ -17,9 +16,7 @@ from controller.metadata.mirror_state import MirrorLink
 from ottla.protocol.calls.mirror import NOTE, RIGHTS, TOPICS, WARNING, Difference
 from ottla.protocol.calls.mirror_switch import DivergedTopic
 from storage.process.slicing import paced
-
-if TYPE_CHECKING:
-    from broker.mirror.context import MirrorContext
+lazy from broker.mirror.context import MirrorContext
 
 
 async def preview_changes(

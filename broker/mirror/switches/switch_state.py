@@ -14,7 +14,7 @@ from __future__ import annotations
 import json
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.mirror.syncing.link_notes import encode_differences
 from controller.metadata.mirror_state import MirroredTopic, MirrorLink, MirrorState
@@ -26,9 +26,7 @@ from ottla.core.text.typed_json import as_json, from_json
 from ottla.protocol.calls.mirror import Difference
 from ottla.protocol.calls.mirror_switch import PromotedTopic
 from storage.process.slicing import paced
-
-if TYPE_CHECKING:
-    from broker.mirror.context import MirrorContext
+lazy from broker.mirror.context import MirrorContext
 
 PROMOTION_NOTE_KEY: Final = "promotion"
 _DIFFERENCES_NOTE_KEY: Final = "failover.differences"

@@ -15,7 +15,7 @@ import logging
 from collections.abc import Awaitable, Callable, Collection, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from broker.mirror.calls import AdminCall
 from broker.mirror.definition import describe_link
@@ -67,12 +67,10 @@ from ottla.protocol.calls.mirror_switch import (
     SwitchRequest,
 )
 from storage.process.slicing import Work, run_coroutine
-
-if TYPE_CHECKING:
-    from broker.mirror.context import MirrorContext
-    from broker.mirror.copying.copier import Copier
-    from broker.mirror.switches.late_writes import LateWriteWatcher
-    from broker.mirror.syncing.runner import LinkRunnerRegistry
+lazy from broker.mirror.context import MirrorContext
+lazy from broker.mirror.copying.copier import Copier
+lazy from broker.mirror.switches.late_writes import LateWriteWatcher
+lazy from broker.mirror.syncing.runner import LinkRunnerRegistry
 
 logger = logging.getLogger(__name__)
 

@@ -17,7 +17,7 @@ import heapq
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Any, Final, TypeAlias
+from typing import Any, Final, TypeAlias
 
 from broker.mirror.source_network import slow_response_bytes
 from broker.replication.leader.copied_batches import abort_open_transactions
@@ -29,12 +29,10 @@ from ottla.core.text.typed_json import from_json
 from ottla.protocol.calls.mirror_switch import OpenTransaction
 from storage.process.slicing import for_each_in_slices
 from storage.producers.state import DERIVED_ID_MIN, MIRRORED_ID_MIN
-
-if TYPE_CHECKING:
-    from broker.mirror.context import MirrorContext
-    from broker.mirror.copying.copier import Copier
-    from broker.mirror.copying.partition_copy import PartitionCopyProgress
-    from broker.replication.partition import Partition
+lazy from broker.mirror.context import MirrorContext
+lazy from broker.mirror.copying.copier import Copier
+lazy from broker.mirror.copying.partition_copy import PartitionCopyProgress
+lazy from broker.replication.partition import Partition
 
 LISTED_TRANSACTIONS_MAX: Final = 20
 """How many transactions of each kind are named for a partition, and for a topic."""

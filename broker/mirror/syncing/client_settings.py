@@ -14,7 +14,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.control.commands import split_for_commands
 from broker.mirror.differences import Differences
@@ -49,9 +49,7 @@ from ottla.protocol.messages.describe_configs_response import DescribeConfigsRes
 from ottla.protocol.messages.list_config_resources_request import ListConfigResourcesRequest
 from ottla.protocol.messages.list_config_resources_response import ListConfigResourcesResponse
 from storage.process.slicing import paced
-
-if TYPE_CHECKING:
-    from broker.mirror.context import MirrorContext
+lazy from broker.mirror.context import MirrorContext
 
 TIMEOUT_MS: Final = 15_000
 _DYNAMIC_GROUP_CONFIG_SOURCE: Final = 8

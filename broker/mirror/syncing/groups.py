@@ -14,7 +14,7 @@ import json
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from broker.coordinators.groups.mirrored_offsets import MirroredOffsetUpdate
 from broker.mirror.source import Source
@@ -32,9 +32,7 @@ from ottla.client.connections.leaders import TopicPartition
 from ottla.client.errors import sentence
 from ottla.core.errors import ErrorCode, ProtocolError
 from storage.process.slicing import paced
-
-if TYPE_CHECKING:
-    from broker.mirror.context import MirrorContext
+lazy from broker.mirror.context import MirrorContext
 
 OFFSETS_PER_CALL: Final = 500
 GROUPS_PER_CALL: Final = 50

@@ -19,16 +19,14 @@ import hashlib
 import json
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from controller.metadata.mirror_state import MirrorLink
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.text.typed_json import as_json, from_json
 from ottla.protocol.calls.mirror import RIGHTS, SETTINGS, Difference
 from ottla.protocol.calls.mirror_switch import LinkPromotion
-
-if TYPE_CHECKING:
-    from broker.mirror.context import MirrorContext
+lazy from broker.mirror.context import MirrorContext
 
 DIGESTS_MAX: Final = 2_000
 FINDINGS_LENGTH_MAX: Final = 32 << 10

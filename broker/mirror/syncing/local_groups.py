@@ -11,14 +11,12 @@ import asyncio
 from collections import Counter
 from collections.abc import Collection
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from broker.coordinators.groups.requests import FetchRequest
 from ottla.core.errors import ErrorCode, ProtocolError
 from storage.process.slicing import paced, run_coroutine
-
-if TYPE_CHECKING:
-    from broker.mirror.context import MirrorContext
+lazy from broker.mirror.context import MirrorContext
 
 CALL_MS_MAX: Final = 3_000
 GROUPS_AT_ONCE: Final = 50

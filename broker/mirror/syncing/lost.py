@@ -8,15 +8,12 @@ read the source's ACLs and settings, and before it removes any local ones.
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from broker.mirror.source import Source
 from broker.mirror.syncing.scope import LinkTopicScope
 from broker.mirror.syncing.topics import is_recreated
 from controller.metadata.mirror_state import MirrorLink, MirrorState
-
-if TYPE_CHECKING:
-    from broker.mirror.context import MirrorContext
+lazy from broker.mirror.context import MirrorContext
 
 
 async def with_lost_topics(

@@ -9,7 +9,6 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Collection
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING
 
 from broker.archive.notes import join_names
 from broker.mirror.differences import Differences
@@ -27,9 +26,7 @@ from ottla.client.errors import ConnectionLostError, sentence
 from ottla.core.errors import ProtocolError
 from ottla.protocol.calls.mirror import OFFSETS, PROBLEM, RIGHTS, SETTINGS, WARNING, Difference
 from storage.process.slicing import run_coroutine
-
-if TYPE_CHECKING:
-    from broker.mirror.context import MirrorContext
+lazy from broker.mirror.context import MirrorContext
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,7 +10,7 @@ import contextlib
 import logging
 from collections.abc import Collection, Sequence
 from dataclasses import astuple
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.mirror.differences import Differences, option_command
 from broker.mirror.source import Source, SourceError, missing_permission_text
@@ -33,9 +33,7 @@ from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.security.acls import GROUP_PREFIX, WILDCARD, Acl, AclFilter
 from ottla.protocol.calls.mirror import PROBLEM, RIGHTS, WARNING, Difference, sentence_command
 from storage.process.slicing import paced
-
-if TYPE_CHECKING:
-    from broker.mirror.context import MirrorContext
+lazy from broker.mirror.context import MirrorContext
 
 logger = logging.getLogger(__name__)
 

@@ -11,7 +11,7 @@ import asyncio
 import contextlib
 import logging
 from collections.abc import Callable, Collection, Coroutine, Iterator
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from broker.mirror.calls import gather_or_cancel
 from broker.mirror.differences import Differences
@@ -49,9 +49,7 @@ from ottla.protocol.calls.mirror import (
     SourceClient,
 )
 from storage.process.slicing import run_coroutine
-
-if TYPE_CHECKING:
-    from broker.mirror.context import MirrorContext
+lazy from broker.mirror.context import MirrorContext
 
 logger = logging.getLogger(__name__)
 

@@ -9,15 +9,13 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from controller.metadata.mirror_state import MirrorLink, MirrorState
 from controller.metadata.state import INTERNAL_TOPICS
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import AUDIT_TOPIC
-
-if TYPE_CHECKING:
-    from broker.mirror.context import MirrorContext
+lazy from broker.mirror.context import MirrorContext
 
 LEFT_BEHIND_NOTE_KEY: Final = "reversal.left"
 """The note that marks a topic that was promoted before the latest reversal and is not followed."""

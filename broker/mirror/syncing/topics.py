@@ -14,7 +14,7 @@ import fnmatch
 import re
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.archive.notes import OperatorNotes
 from broker.archive.restore.restore_plan import LEADER_EPOCH_MARGIN
@@ -53,9 +53,7 @@ from ottla.protocol.messages.describe_configs_response import DescribeConfigsRes
 from ottla.protocol.messages.metadata_request import MetadataRequest, MetadataRequestTopic
 from ottla.protocol.messages.metadata_response import MetadataResponse
 from storage.process.slicing import paced
-
-if TYPE_CHECKING:
-    from broker.mirror.context import MirrorContext
+lazy from broker.mirror.context import MirrorContext
 
 MISSING_TOPIC_GRACE_MS: Final = 10_000
 """A broker of the source may lack a topic for this long, because its metadata is behind."""

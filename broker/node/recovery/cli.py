@@ -6,17 +6,31 @@ import contextlib
 import os
 from collections.abc import Iterator, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
 from ottla.cli.options.safeguards import DryRunOption, ExecuteOption, is_executed
 from ottla.cli.terminal.output import note, say
 from ottla.core.errors import ConfigError, OttlaError
-
-if TYPE_CHECKING:
-    from broker.node.recovery.inventory import BrokerDiskInventory
-    from broker.node.recovery.nodes import SelectedNodes
+lazy from broker.node.recovery import recovery, report
+lazy from broker.node.recovery.inventory import (
+    BrokerDiskInventory,
+    encode_inventory_line,
+    parse_inventory_lines,
+)
+lazy from broker.node.recovery.nodes import (
+    SelectedNodes,
+    check_folder_owner,
+    configured_nodes,
+    nodes_of_local_cluster,
+    scram_credential_records,
+)
+lazy from broker.node.recovery.plan import OperatorChoices
+lazy from ottla.core.clock import SystemClock
+lazy from ottla.core.identifiers import uuid_from_text
+lazy from ottla.core.text.terminal_input import read_standard_input
+lazy from ottla.core.text.text_files import decode_text, read_text_file
 
 app = typer.Typer(no_args_is_help=True)
 
@@ -136,12 +150,6 @@ def _recover(
     dry_run: DryRunOption = False,
     execute: ExecuteOption = False,
 ) -> None:
-    from broker.node.recovery import recovery, report
-    from broker.node.recovery.nodes import scram_credential_records
-    from broker.node.recovery.plan import OperatorChoices
-    from ottla.core.clock import SystemClock
-    from ottla.core.identifiers import uuid_from_text
-
     execute = is_executed(dry_run, execute, by_default=False)
     if (add_user is None) != (password_file is None):
         raise typer.BadParameter("--add-user and --password-file need each other")
@@ -198,9 +206,6 @@ def export(config: ConfigOption = None, data: DataOption = None) -> None:
 
       ottla recover export --config node.toml >> brokers.txt
     """
-    from broker.node.recovery import recovery
-    from broker.node.recovery.inventory import encode_inventory_line
-
     nodes, _ = _resolve_nodes(config, data)
     with _explain_disk_errors(), recovery.lock_stopped_nodes(nodes.folders):
         inventories = [
@@ -218,12 +223,6 @@ def export(config: ConfigOption = None, data: DataOption = None) -> None:
 
 def _resolve_nodes(config: Sequence[str] | None, data: Path | None) -> tuple[SelectedNodes, bool]:
     """Return the named nodes, and whether they are a cluster of `ottla up`."""
-    from broker.node.recovery.nodes import (
-        check_folder_owner,
-        configured_nodes,
-        nodes_of_local_cluster,
-    )
-
     if config and data is not None:
         raise typer.BadParameter("name the nodes with --config or with --data, not with both")
     is_local = not config and (data is not None or "OTTLA_NODE_ID" not in os.environ)
@@ -236,10 +235,6 @@ def _resolve_nodes(config: Sequence[str] | None, data: Path | None) -> tuple[Sel
 
 
 def _read_inventories(files: Sequence[str]) -> list[BrokerDiskInventory]:
-    from broker.node.recovery.inventory import parse_inventory_lines
-    from ottla.core.text.terminal_input import read_standard_input
-    from ottla.core.text.text_files import decode_text, read_text_file
-
     inventories = []
     for file in files:
         if file == "-":

@@ -55,6 +55,7 @@ from ottla.core.health.steps import Action, manual_step
 from storage.manager.manager import LogDirectory, LogManager
 from storage.scrubbing.scrubber import Scrubber
 from storage.work_counts import WorkCounts
+lazy from broker.api.handlers.calls.scrub import damaged_range_problems
 
 logger = logging.getLogger(__name__)
 
@@ -356,8 +357,6 @@ class BrokerRole:
 
         def problems() -> Iterator[Problem]:
             if ranges := broker.repair.ranges():
-                from broker.api.handlers.calls.scrub import damaged_range_problems
-
                 yield from damaged_range_problems(ranges)
             yield from broker.repair.set_aside_review.problems()
             yield from scrubber.problems(parts.settings.node_id)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine, Iterator, Sequence
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from broker.http.metrics.route import MetricsRoute
 from broker.http.monitoring_access import MonitoringAccess
@@ -20,14 +20,12 @@ from ottla.core.health.steps import Action, manual_step
 from storage.process.measures import LoopLagMonitor
 from storage.process.memory import budget
 from storage.vfs import OsVfs
-
-if TYPE_CHECKING:
-    from broker.api.handlers.spec import Handler
-    from broker.api.network.listener import Server
-    from broker.rpc.server import UserAgentFilter
-    from broker.server.broker import Broker
-    from storage.compaction.compactor import Compactor
-    from storage.manager.manager import LogManager
+lazy from broker.api.handlers.spec import Handler
+lazy from broker.api.network.listener import Server
+lazy from broker.rpc.server import UserAgentFilter
+lazy from broker.server.broker import Broker
+lazy from storage.compaction.compactor import Compactor
+lazy from storage.manager.manager import LogManager
 
 STOPPING_STAGE: Final = "the node is stopping"
 """The readiness stage of a node that is stopping."""

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from ottla.core.clock import Clock
 from ottla.core.health.problems import Problem, ProblemKind
@@ -18,9 +18,7 @@ from ottla.core.health.steps import Action, manual_step
 from storage.scrubbing.limits import BYTES_PER_SECOND_MIN
 from storage.scrubbing.state import ScrubState, load_state
 from storage.vfs import Vfs, replace_file
-
-if TYPE_CHECKING:
-    from controller.quorum.voter_files import VoterFiles
+lazy from controller.quorum.voter_files import VoterFiles
 
 DAMAGE_FILE_NAME: Final = "voter.damage"
 """The file that records damage. It is written only after damage is found.

@@ -15,7 +15,7 @@ from dataclasses import replace
 from functools import partial
 from itertools import islice
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from broker.api.handlers.spec import (
     Handler,
@@ -30,11 +30,9 @@ from broker.node.testing.holding import DELAYED_APIS, RequestPauseSwitch
 from ottla.core.clock import MovedClock, SystemClock
 from ottla.protocol.api import ApiKey
 from ottla.tools.local.control import EXEMPT_CLIENT_ID
-
-if TYPE_CHECKING:
-    from broker.api.handlers.services import BrokerServices
-    from broker.api.security.session import Session
-    from broker.node.roles.parts import RunningBroker
+lazy from broker.api.handlers.services import BrokerServices
+lazy from broker.api.security.session import Session
+lazy from broker.node.roles.parts import RunningBroker
 
 TRACKED_MEMBERS_MAX: Final = 100_000
 """The most members that are tracked. Beyond this, the member that has been silent longest is

@@ -12,16 +12,14 @@ import asyncio
 import logging
 from collections.abc import Iterator
 from itertools import pairwise
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from ottla.core.errors import DecodeError
 from storage.names import CUT_SUFFIX
 from storage.segments.cut_files import RemovedBytesSaver, SavedTailFile
 from storage.segments.locating import batch_boundary_at_offset
-
-if TYPE_CHECKING:
-    from storage.log.log import Log
-    from storage.vfs import VfsFile
+lazy from storage.log.log import Log
+lazy from storage.vfs import VfsFile
 
 logger = logging.getLogger(__name__)
 

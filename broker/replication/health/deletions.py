@@ -21,7 +21,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from controller.decisions.deletion_commands import check_unprotected
 from controller.metadata.state import TOPIC
@@ -32,13 +32,10 @@ from ottla.core.text.units import bytes_text
 from storage.log.reclaiming import is_worth_trimming
 from storage.segments.locating import locate_batch
 from storage.vfs import NotCached, run_from_page_cache
-
-if TYPE_CHECKING:
-    from controller.metadata.state import ClusterState
-    from storage.log.log import Log
-    from storage.manager.manager import LogManager
-    from storage.segments.segment import Segment
-
+lazy from controller.metadata.state import ClusterState
+lazy from storage.log.log import Log
+lazy from storage.manager.manager import LogManager
+lazy from storage.segments.segment import Segment
 
 SUGGESTED_PARTITIONS_MAX: Final = 4
 SUGGESTED_TOPICS_MAX: Final = 8

@@ -7,15 +7,11 @@ it.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from storage.directories.headroom import Headroom
-
-if TYPE_CHECKING:
-    from controller.metadata.state import ClusterState
-    from ottla.core.identifiers import Uuid
-    from storage.directories.directory import LogDirectory
-    from storage.manager.manager import LogManager
+lazy from controller.metadata.state import ClusterState
+lazy from ottla.core.identifiers import Uuid
+lazy from storage.directories.directory import LogDirectory
+lazy from storage.manager.manager import LogManager
 
 
 def headroom_of(

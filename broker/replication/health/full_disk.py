@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.replication.health.deletions import (
     DiskSpace,
@@ -33,13 +33,11 @@ from ottla.core.health.steps import Action, Step, command_step, manual_step
 from ottla.core.text.units import bytes_text
 from storage import ballast
 from storage.directories.journal import JournalState, free_bytes_for_journal
-
-if TYPE_CHECKING:
-    from controller.metadata.state import ClusterState
-    from storage.directories.directory import LogDirectory
-    from storage.log.log import Log
-    from storage.manager.leftovers import SetAsideFolder
-    from storage.manager.manager import LogManager
+lazy from controller.metadata.state import ClusterState
+lazy from storage.directories.directory import LogDirectory
+lazy from storage.log.log import Log
+lazy from storage.manager.leftovers import SetAsideFolder
+lazy from storage.manager.manager import LogManager
 
 TOPICS_SHOWN_MAX: Final = 3
 TOPICS_PER_REMEDY_MAX: Final = 8

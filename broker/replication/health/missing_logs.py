@@ -15,16 +15,13 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
 
 from broker.control.requests import ReplicaState
 from broker.replication.logs.replica_logs import PartitionKey
 from controller.metadata.state import ClusterState, TopicMetadata
 from controller.partitions.remedies import leaderless_steps
 from ottla.core.health.problems import Problem, ProblemKind, named
-
-if TYPE_CHECKING:
-    from storage.manager.unused_folders import UnusedFolders
+lazy from storage.manager.unused_folders import UnusedFolders
 
 logger = logging.getLogger(__name__)
 

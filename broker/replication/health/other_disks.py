@@ -6,7 +6,7 @@ This module moves nothing itself. It returns steps that run `ottla reassign disk
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.replication.health.deletions import DiskSpace, space_freed_by_removing
 from broker.replication.health.disk_headroom import headroom_of
@@ -14,13 +14,11 @@ from ottla.core.health.remedies import PARTITIONS_MAX
 from ottla.core.health.steps import Step, command_step
 from ottla.core.text.units import bytes_text
 from storage.manifest.trust import LogTrust
-
-if TYPE_CHECKING:
-    from controller.metadata.state import ClusterState
-    from storage.directories.directory import LogDirectory
-    from storage.directories.headroom import Headroom
-    from storage.log.log import Log
-    from storage.manager.manager import LogManager
+lazy from controller.metadata.state import ClusterState
+lazy from storage.directories.directory import LogDirectory
+lazy from storage.directories.headroom import Headroom
+lazy from storage.log.log import Log
+lazy from storage.manager.manager import LogManager
 
 COMMANDS_MAX: Final = 8
 """The most commands in a remedy. Further moves are listed once these have been requested."""

@@ -7,7 +7,6 @@ import errno
 import os
 import resource
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from typing import TYPE_CHECKING
 
 from broker.control.requests import ReplicaState
 from broker.replication.follower.follower_stream import FollowerStreams
@@ -19,12 +18,9 @@ from broker.replication.state.partition_machine import Role
 from ottla.core.health.problems import Problem, ProblemKind
 from ottla.core.health.remedies import LIMIT_CONNECTIONS_STEP, raise_file_limit_step, restart_step
 from ottla.core.health.steps import Action, Step, manual_step
-
-if TYPE_CHECKING:
-    from broker.replication.logs.replica_logs import PartitionKey
-    from controller.metadata.state import ClusterState
-    from storage.directories.directory import LogDirectory
-    from storage.manager.manager import LogManager
+lazy from controller.metadata.state import ClusterState
+lazy from storage.directories.directory import LogDirectory
+lazy from storage.manager.manager import LogManager
 
 
 class ReplicaHealth:

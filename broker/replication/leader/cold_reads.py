@@ -11,13 +11,11 @@ import contextlib
 import io
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from typing import TYPE_CHECKING, NamedTuple, Protocol
+from typing import NamedTuple, Protocol
 
 from ottla.core.system.operating_system import read_ahead
 from storage.vfs import Buffer, is_cached
-
-if TYPE_CHECKING:
-    from storage.segments.slices import LogSlice
+lazy from storage.segments.slices import LogSlice
 
 THREADS = 2
 READ_AHEAD_BYTES = 2 * 1024 * 1024

@@ -7,16 +7,14 @@ replicate them as usual. All functions raise the errors of `ServingState.check_l
 from __future__ import annotations
 
 import logging
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from ottla.core.checks import check
 from ottla.core.clock import client_timestamp_ms
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.record.batch import patch_offset_and_epoch
 from ottla.record.control import end_transaction_batch
-
-if TYPE_CHECKING:
-    from broker.replication.partition import Partition
+lazy from broker.replication.partition import Partition
 
 logger = logging.getLogger(__name__)
 

@@ -13,16 +13,13 @@ one of the two folders.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from typing import TYPE_CHECKING
 
 from controller.metadata.state import ClusterState
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.health.problems import Problem, ProblemKind, named
 from ottla.core.health.remedies import start_brokers_step
 from ottla.core.health.steps import Action, manual_step
-
-if TYPE_CHECKING:
-    from broker.replication.partition import Partition
+lazy from broker.replication.partition import Partition
 
 
 def check_leader_batch_is_trusted(leader: Partition, follower_id: int, offset: int) -> None:

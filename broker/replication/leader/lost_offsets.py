@@ -20,14 +20,12 @@ lost records. The only replica also stores one in its checkpoints if it notices 
 from __future__ import annotations
 
 import logging
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.replication.leader.copied_batches import append_mirrored
 from ottla.core.errors import ErrorCode, ProtocolError
 from storage.segments.placeholders import given_up
-
-if TYPE_CHECKING:
-    from broker.replication.partition import Partition
+lazy from broker.replication.partition import Partition
 
 logger = logging.getLogger(__name__)
 

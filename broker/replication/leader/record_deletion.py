@@ -8,12 +8,9 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from typing import TYPE_CHECKING
 
 from ottla.core.errors import ErrorCode, ProtocolError
-
-if TYPE_CHECKING:
-    from broker.replication.partition import Partition
+lazy from broker.replication.partition import Partition
 
 logger = logging.getLogger(__name__)
 

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from collections import OrderedDict, deque
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, NoReturn
+from typing import NoReturn
 
 from broker.replication.compaction import CompactionProgressReport, is_outdated
 from broker.replication.feed import Batches, LeaderSessionLike
@@ -37,9 +37,7 @@ from broker.replication.throttle import NOT_THROTTLED
 from ottla.core.errors import ErrorCode, ProtocolError
 from storage.damage.log_damage import NotRepaired
 from storage.manifest.deletions import RemovedTombstones, TombstoneRemovalLimits
-
-if TYPE_CHECKING:
-    from storage.log.log import LogSlice
+lazy from storage.log.log import LogSlice
 
 FAR_BEHIND_BYTES = 16 * 1024 * 1024
 """A follower outside the ISR moves to the catch-up stream if it lags by more than this. Such a

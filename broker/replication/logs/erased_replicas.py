@@ -12,18 +12,16 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from controller.metadata.rules import finalized_level
 from ottla.core.errors import ProtocolError
 from ottla.core.identifiers import Uuid
 from ottla.core.levels import Level
-
-if TYPE_CHECKING:
-    from broker.control.metadata_cache import MetadataCache
-    from broker.replication.interfaces import IsrController
-    from controller.metadata.state import PartitionMetadata
-    from storage.manager.manager import LogManager
+lazy from broker.control.metadata_cache import MetadataCache
+lazy from broker.replication.interfaces import IsrController
+lazy from controller.metadata.state import PartitionMetadata
+lazy from storage.manager.manager import LogManager
 
 logger = logging.getLogger(__name__)
 

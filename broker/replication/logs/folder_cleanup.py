@@ -20,15 +20,13 @@ import asyncio
 import contextlib
 from enum import Enum, auto
 from functools import partial
-from typing import TYPE_CHECKING, Final, assert_never
+from typing import Final, assert_never
 
 from broker.control.metadata_cache import MetadataCache
 from controller.metadata.state import ClusterState
 from ottla.core.identifiers import NIL_UUID, Uuid
-
-if TYPE_CHECKING:
-    from storage.directories.directory import LogDirectory
-    from storage.manager.unused_folders import UnusedFolder, UnusedFolders
+lazy from storage.directories.directory import LogDirectory
+lazy from storage.manager.unused_folders import UnusedFolder, UnusedFolders
 
 SPACE_CHECK_MS: Final = 500
 SPACE_CHECKS_PER_SCAN: Final = 10

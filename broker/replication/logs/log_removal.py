@@ -3,16 +3,13 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING
 
 from broker.replication.logs.erased_replicas import ErasedReplicaReporter
 from broker.replication.logs.folder_cleanup import FolderCleanup, FolderStatus, folder_status_of
-
-if TYPE_CHECKING:
-    from broker.control.metadata_cache import MetadataCache
-    from broker.replication.interfaces import IsrController
-    from broker.replication.logs.replica_logs import PartitionKey
-    from storage.manager.manager import LogManager
+lazy from broker.control.metadata_cache import MetadataCache
+lazy from broker.replication.interfaces import IsrController
+lazy from broker.replication.logs.replica_logs import PartitionKey
+lazy from storage.manager.manager import LogManager
 
 
 class LogRemoval:

@@ -16,7 +16,7 @@ import threading
 from collections.abc import Callable, Iterator
 from functools import partial
 from itertools import islice
-from typing import TYPE_CHECKING, Final, Protocol, TypeAlias
+from typing import Final, Protocol, TypeAlias
 
 from broker.control.requests import ReplicaState
 from broker.replication.logs.log_state import (
@@ -36,10 +36,8 @@ from ottla.core.identifiers import Uuid
 from storage.config import LogConfig
 from storage.errors import DiskFull, LogDamaged, LogFolderMissing, OutOfDescriptors
 from storage.manifest.trust import LogTrust
-
-if TYPE_CHECKING:
-    from storage.log.log import Log
-    from storage.manager.manager import LogManager
+lazy from storage.log.log import Log
+lazy from storage.manager.manager import LogManager
 
 logger = logging.getLogger(__name__)
 

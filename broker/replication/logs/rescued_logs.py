@@ -10,15 +10,12 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from ottla.core.health.problems import Problem, ProblemKind, named
 from ottla.core.health.remedies import restart_step
 from ottla.core.health.steps import Action, manual_step
 from storage.errors import DISK_FULL_ERRNOS
-
-if TYPE_CHECKING:
-    from storage.repair.removed_files import RemovedFilesRescue
+lazy from storage.repair.removed_files import RemovedFilesRescue
 
 
 def rescued_logs_problem(broker_id: int, rescues: Sequence[RemovedFilesRescue]) -> Problem:

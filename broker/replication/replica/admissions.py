@@ -8,12 +8,8 @@ transaction that nobody ends.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from broker.replication.interfaces import TransactionMarker, TransactionVerification
-
-if TYPE_CHECKING:
-    from broker.replication.state.partition_machine import PartitionMachine
+lazy from broker.replication.state.partition_machine import PartitionMachine
 
 
 class PendingTransactionChecks:

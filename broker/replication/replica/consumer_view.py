@@ -5,28 +5,26 @@ For a tiered topic, consumers also see the older records in the *archive* (objec
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 
 from broker.replication.replica.serving import ServingState, offline_error
 from broker.replication.state.partition_machine import PartitionMachine, Role
 from ottla.core import checked
 from storage.lookups import DataNotAvailableYet
-
-if TYPE_CHECKING:
-    from broker.replication.feed import ConsumerBatchCache
-    from broker.replication.interfaces import (
-        ConsumerVisibleOffsets,
-        FetchWaiter,
-        ReadableLog,
-        ReadOptions,
-        ReadPosition,
-        RemoteTier,
-        TieredLog,
-    )
-    from ottla.core.clock import Clock
-    from ottla.core.health.gaps import Gaps
-    from storage.log.log import Log
-    from storage.segments.transaction_index import AbortedTransaction
+lazy from broker.replication.feed import ConsumerBatchCache
+lazy from broker.replication.interfaces import (
+    ConsumerVisibleOffsets,
+    FetchWaiter,
+    ReadableLog,
+    ReadOptions,
+    ReadPosition,
+    RemoteTier,
+    TieredLog,
+)
+lazy from ottla.core.clock import Clock
+lazy from ottla.core.health.gaps import Gaps
+lazy from storage.log.log import Log
+lazy from storage.segments.transaction_index import AbortedTransaction
 
 APPENDS_WITHOUT_FETCH_MAX = 100
 """A follower assumes that its consumers have left after this many appends with no waiting fetch."""

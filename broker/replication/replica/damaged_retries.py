@@ -7,14 +7,10 @@ state. Batches that may be such retries get a retriable error while the log is b
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from ottla.core.errors import DecodeError, ErrorCode, ProtocolError
 from ottla.record.batch import patch_offset_and_epoch, read_header
 from storage.producers.state import DERIVED_ID_MIN
-
-if TYPE_CHECKING:
-    from storage.log.log import Log
+lazy from storage.log.log import Log
 
 
 def with_stored_offset_and_epoch(log: Log, batch: memoryview, base_offset: int) -> bytes:

@@ -6,15 +6,13 @@ in between are kept in the cluster metadata until then.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 
 from ottla.core.clock import Clock, client_timestamp_ms
 from ottla.core.errors import ProtocolError
 from ottla.record.control import end_transaction_batch
-
-if TYPE_CHECKING:
-    from controller.metadata.state import MissedMarker
-    from storage.log.log import Log
+lazy from controller.metadata.state import MissedMarker
+lazy from storage.log.log import Log
 
 
 class MarkerAppender(Protocol):

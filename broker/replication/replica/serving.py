@@ -7,17 +7,13 @@ is *on probation*: it waits to compare its log with another replica's (state/pro
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from broker.replication.state.partition_machine import PartitionMachine, Role
 from ottla.core.errors import ErrorCode, ProtocolError
 from storage.directories.directory import StopState
 from storage.manifest.trust import LogTrust
-
-if TYPE_CHECKING:
-    from broker.replication.state.probation import LeaderProbation
-    from ottla.core.clock import Clock
-    from storage.log.log import Log
+lazy from broker.replication.state.probation import LeaderProbation
+lazy from ottla.core.clock import Clock
+lazy from storage.log.log import Log
 
 
 def offline_error() -> ProtocolError:

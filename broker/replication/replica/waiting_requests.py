@@ -4,16 +4,12 @@ from __future__ import annotations
 
 import asyncio
 from functools import partial
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable
 
 from broker.replication.replica.commit_futures import CommitFuture, Waiter
 from ottla.core.errors import ErrorCode, ProtocolError
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from broker.replication.state.partition_machine import PartitionMachine
-    from storage.log.log import Log
+lazy from broker.replication.state.partition_machine import PartitionMachine
+lazy from storage.log.log import Log
 
 ACKS_ALL = -1
 

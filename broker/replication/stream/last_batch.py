@@ -16,14 +16,11 @@ Both functions read the log, so the event loop must call them through `run_from_
 from __future__ import annotations
 
 import sys
-from typing import TYPE_CHECKING
 
 from broker.replication.stream.frames import LastBatchIdentity, Subscribe
 from ottla.core.errors import ProtocolError
 from ottla.record.batch import BatchHeader, read_header
-
-if TYPE_CHECKING:
-    from storage.log.log import Log
+lazy from storage.log.log import Log
 
 
 def last_batch_of(log: Log) -> LastBatchIdentity | None:

@@ -19,6 +19,7 @@ from broker.server.settings import NodeSettings
 from broker.settings.node import WebSettings
 from ottla.core.errors import ConfigError, ErrorCode, ProtocolError
 from ottla.protocol.extensions.registry_address import LOGIN, URLS
+lazy from ottla.client.settings.cluster_settings import read_secret
 
 
 @dataclass(frozen=True, slots=True)
@@ -174,8 +175,6 @@ def _check_sign_on(settings: NodeSettings) -> Iterator[str]:
     if sign_on.client_secret_file:
         if sign_on.client_secret:
             raise ConfigError("set http.oidc.client.secret or its .file, but not both")
-        from ottla.client.settings.cluster_settings import read_secret
-
         warnings: list[str] = []
         try:
             read_secret(sign_on.client_secret_file, warnings.append)

@@ -15,6 +15,7 @@ from broker.server.settings import NodeSettings
 from broker.settings.node import IdentitySettings
 from ottla.core.errors import ConfigError
 from storage.names import STOP_MARK_FILE, parse_log_folder_name
+lazy from storage.archive.urls import parse_url
 
 _KAFKA_MARKER_FILE_NAMES = (
     ".kafka_cleanshutdown",
@@ -142,8 +143,6 @@ def check_archive_folder(settings: NodeSettings) -> list[str]:
     """
     if settings.archive.url is None or not settings.identity.is_broker:
         return []
-    from storage.archive.urls import parse_url
-
     folder = parse_url(settings.archive.url)
     # The archive is a bucket, not a folder.
     if not isinstance(folder, str):

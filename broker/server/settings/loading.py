@@ -22,6 +22,7 @@ from ottla.core.errors import ConfigError
 from ottla.core.text.characters import invisible_warning
 from ottla.core.text.properties import read_properties_text
 from ottla.core.text.text_files import read_text_file
+lazy from broker.server.settings.kafka.report import kafka_file_error_message
 
 _PATH_SETTING_PATTERN: Final = re.compile(r".*\.(dirs?|files?|location)|ottla\.archive\.url")
 
@@ -40,8 +41,6 @@ def load_node_settings(path: str, environment: dict[str, str]) -> LoadedSettings
         )
     except ConfigError as error:
         if is_kafka_file(text, path):
-            from broker.server.settings.kafka.report import kafka_file_error_message
-
             raise ConfigError(kafka_file_error_message(text, path, socket.gethostname())) from None
         misnamed = error.corrections if isinstance(error, MisnamedEnvVariablesError) else {}
         others = {name: value for name, value in environment.items() if name not in misnamed}

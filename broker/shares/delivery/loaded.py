@@ -8,7 +8,7 @@ and keeps the counters for metrics.
 from __future__ import annotations
 
 from collections import Counter
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.shares.delivery.machine import RecordCounts
 from broker.shares.delivery.partition import SharePartition
@@ -18,10 +18,8 @@ from broker.shares.state.interfaces import DeadLetters, SharePartitionKey, Share
 from controller.metadata.state import GROUP
 from ottla.core.clock import Clock
 from ottla.core.errors import ErrorCode, ProtocolError
-
-if TYPE_CHECKING:
-    from broker.control.metadata_cache import MetadataCache, MetadataDelta
-    from broker.replication.manager import ReplicaManager
+lazy from broker.control.metadata_cache import MetadataCache, MetadataDelta
+lazy from broker.replication.manager import ReplicaManager
 
 PARTITIONS_MAX: Final = 50_000
 UNUSED_COUNTS_MAX: Final = 1_000

@@ -16,7 +16,7 @@ from collections.abc import Callable, Coroutine, Hashable, Sequence
 from dataclasses import replace
 from functools import partial
 from operator import attrgetter
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol
+from typing import Any, Final, NamedTuple, Protocol
 
 from broker.shares.delivery.acknowledgements import Acknowledgement, AcknowledgeType
 from broker.shares.delivery.machine import (
@@ -43,10 +43,8 @@ from storage.lookups import DataNotAvailableYet, run_lookup
 from storage.process import memory
 from storage.segments.slices import MemorySlice
 from storage.vfs import NotCached, run_from_page_cache
-
-if TYPE_CHECKING:
-    from broker.replication.partition import Partition
-    from storage.segments.slices import LogSlice
+lazy from broker.replication.partition import Partition
+lazy from storage.segments.slices import LogSlice
 
 logger = logging.getLogger(__name__)
 

@@ -14,7 +14,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from operator import itemgetter
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.shares.delivery.machine import AcquiredRange, DeliveryPlan
 from ottla.core.configs.group_configs import reset_duration_ms
@@ -23,12 +23,10 @@ from ottla.record.batch import CONTROL_BIT, TRANSACTIONAL_BIT
 from storage.errors import DamagedBatch
 from storage.segments.checking import CheckedSlice, SliceCrcChecker, needs_crc_check
 from storage.segments.scan import SMALL_READ_BYTES
-
-if TYPE_CHECKING:
-    from broker.replication.partition import Partition
-    from broker.shares.delivery.rules import ShareGroupRules
-    from broker.shares.delivery.runs import OffsetSpan
-    from storage.segments.slices import LogSlice
+from storage.segments.slices import LogSlice
+lazy from broker.replication.partition import Partition
+lazy from broker.shares.delivery.rules import ShareGroupRules
+lazy from broker.shares.delivery.runs import OffsetSpan
 
 RESPONSE_BATCHES_MAX: Final = 1_000
 """The most batch headers that one response may read. Reading them takes about 2 ms."""

@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections import deque
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from broker.shares.state import wire
 from broker.shares.state.interfaces import state_partition
@@ -23,11 +23,9 @@ from broker.shares.state.operations import (
 )
 from ottla.core.backoff import Backoff
 from ottla.core.errors import ErrorCode, ProtocolError
-
-if TYPE_CHECKING:
-    from broker.rpc.links import InterBrokerTransport
-    from broker.shares.state.share_coordinator import ShareCoordinator
-    from ottla.core.clock import Clock
+lazy from broker.rpc.links import InterBrokerTransport
+lazy from broker.shares.state.share_coordinator import ShareCoordinator
+lazy from ottla.core.clock import Clock
 
 logger = logging.getLogger(__name__)
 

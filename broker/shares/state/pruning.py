@@ -7,18 +7,16 @@ group consumes it. A *snapshot* record has a whole state, and an *update* record
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.replication.leader.record_deletion import delete_before
 from ottla.core.errors import ProtocolError
-
-if TYPE_CHECKING:
-    from broker.coordinators.runtime.machine import DecisionEffects, RequestTicket
-    from broker.coordinators.runtime.runtime import CoordinatorRuntime
-    from broker.replication.partition import Partition
-    from broker.shares.state.interfaces import SharePartitionKey
-    from broker.shares.state.machine import ShareCoordinatorMachine
-    from broker.shares.state.records import Record
+lazy from broker.coordinators.runtime.machine import DecisionEffects, RequestTicket
+lazy from broker.coordinators.runtime.runtime import CoordinatorRuntime
+lazy from broker.replication.partition import Partition
+lazy from broker.shares.state.interfaces import SharePartitionKey
+lazy from broker.shares.state.machine import ShareCoordinatorMachine
+lazy from broker.shares.state.records import Record
 
 PRUNE_SECONDS_MAX: Final = 60.0
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.coordinators.runtime.internal_topic import InternalTopic, TopicCreator
 from broker.coordinators.runtime.runtime import CoordinatorRuntime
@@ -22,6 +22,12 @@ from broker.shares.state.pruning import prune
 from broker.shares.state.settings import ShareStateSettings
 from controller.metadata.state import SHARE_STATE_TOPIC, PartitionMetadata, TopicMetadata
 from ottla.core.errors import ErrorCode, ProtocolError
+lazy from broker.replication.interfaces import LeadershipChange
+lazy from broker.replication.manager import ReplicaManager
+lazy from broker.shares.state.interfaces import SharePartitionKey
+lazy from broker.shares.state.machine import ShareCoordinatorMachine
+lazy from broker.shares.state.operations import Operation, Outcome
+lazy from ottla.core.clock import Clock
 
 logger = logging.getLogger(__name__)
 PRUNE_CHECK_INTERVAL_MS: Final = 1_000
@@ -80,18 +86,6 @@ class StateTopic(InternalTopic):
                 f"{self.name} was created as an ordinary topic before the upgrade: delete it",
             )
         return await super().ensure()
-
-
-if TYPE_CHECKING:
-    from broker.coordinators.runtime.internal_topic import TopicCreator
-    from broker.coordinators.runtime.topic_settings import MetadataSource
-    from broker.replication.interfaces import LeadershipChange
-    from broker.replication.manager import ReplicaManager
-    from broker.shares.state.interfaces import SharePartitionKey
-    from broker.shares.state.machine import ShareCoordinatorMachine
-    from broker.shares.state.operations import Operation, Outcome
-    from broker.shares.state.settings import ShareStateSettings
-    from ottla.core.clock import Clock
 
 
 class ShareCoordinator:
@@ -237,9 +231,6 @@ class ShareCoordinator:
             self._pruning.discard(index)
 
     def _make_machine(self, _index: int) -> ShareCoordinatorMachine:
-        # Imported late, so that a cluster without share groups does not load their codecs.
-        from broker.shares.state.machine import ShareCoordinatorMachine
-
         return ShareCoordinatorMachine(
             self.settings.updates_per_snapshot, self._exists_or_can_be_undeleted
         )

@@ -14,6 +14,8 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from typing import Any, Final
 
+lazy from google.protobuf.descriptor_pb2 import FileDescriptorProto
+
 from broker.web.registry.errors import invalid_schema_error
 from ottla.schemas.formats import Schema
 from ottla.schemas.state import Content, Version
@@ -113,8 +115,6 @@ def _reserved_field_names(content: Content) -> set[str]:
 
 def _top_level_fields(schema: Schema) -> set[str]:
     if schema.kind == "PROTOBUF":
-        from google.protobuf.descriptor_pb2 import FileDescriptorProto
-
         file = FileDescriptorProto.FromString(base64.b64decode(schema.serialized()))
         return {field.name for message in file.message_type for field in message.field}
     match schema.kind, json.loads(schema.resolved()):

@@ -45,6 +45,7 @@ from ottla.schemas.state import (
     full_name,
     is_context,
 )
+lazy from ottla.schemas.json_schema_compatibility import incompatibilities
 lazy from ottla.schemas.protobuf import ProtobufSchema
 
 INCOMPATIBILITY_REASONS_MAX: Final = 20
@@ -481,7 +482,5 @@ def _compare(
     reader, writer = (old, new) if forward else (new, old)
     faults = reader.incompatibilities(writer)
     if faults and lenient and isinstance(reader, JsonSchema) and isinstance(writer, JsonSchema):
-        from ottla.schemas.json_schema_compatibility import incompatibilities
-
         return incompatibilities(reader._graph(), writer._graph(), lenient=True)
     return faults

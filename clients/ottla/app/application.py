@@ -16,7 +16,7 @@ from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager, nullcontext
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, Self
+from typing import Any, Final, Self
 
 from ottla.app.admission import Admission
 from ottla.app.connection import Connection
@@ -42,10 +42,8 @@ from ottla.app.topics import create_dead_letter_topic
 from ottla.client.settings import redirects
 from ottla.core.addresses import Address
 from ottla.core.errors import ConfigError, OttlaError
-
-if TYPE_CHECKING:
-    from ottla.app.testing.hosting import Hosting
-    from ottla.testing import Cluster
+lazy from ottla.app.testing.hosting import Hosting
+lazy from ottla.testing import Cluster
 
 logger = logging.getLogger("ottla.app")
 
@@ -428,8 +426,6 @@ class App(Router, Template):
         Retries follow at once, and no failure counts as an outage, unless `real_delays` is set.
         Other apps use the cluster too, unless their code names an address.
         """
-        from ottla.app.testing.hosting import Hosting
-
         check_can_listen()
         return Hosting(self, cluster, lambda: self._registry, real_delays)
 

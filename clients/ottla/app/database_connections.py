@@ -19,10 +19,9 @@ import time
 import weakref
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextvars import ContextVar
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
-if TYPE_CHECKING:
-    from ottla.app.listener import Listener
+lazy from ottla.app.listener import Listener
 
 _HEALTH_CHECK_INTERVAL_SECONDS: Final = 1.0
 """A connection is tested before a call if its last test is older than this.

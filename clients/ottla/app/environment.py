@@ -7,6 +7,7 @@ import sys
 import weakref
 from collections.abc import Callable, Coroutine
 from typing import Any, Final, Protocol
+lazy import ctypes
 
 from ottla.app.errors import SendError
 from ottla.core.errors import OttlaError
@@ -151,8 +152,6 @@ def watch_forks(owner: ForkAware) -> None:
 
 def _reset_in_forked_child() -> None:
     for owner in list(_fork_aware):
-        import ctypes
-
         ctypes.pythonapi.Py_IncRef(ctypes.py_object(dict(vars(owner))))
         owner._after_fork()
 

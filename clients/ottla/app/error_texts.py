@@ -24,7 +24,7 @@ from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from functools import lru_cache
 from types import CodeType, ModuleType
-from typing import TYPE_CHECKING, Any, Final, get_args, get_type_hints
+from typing import Any, Final, get_args, get_type_hints
 
 import msgspec
 from confluent_kafka import KafkaError, KafkaException
@@ -41,9 +41,7 @@ from ottla.app.errors import (
 from ottla.app.log import printable
 from ottla.core.errors import OttlaError
 from ottla.core.text.redaction import without_secrets
-
-if TYPE_CHECKING:
-    from ottla.app.listener import Listener
+lazy from ottla.app.listener import Listener
 
 _OMITTED: Final = "…"
 _CHARACTERS_MAX: Final = 1_000

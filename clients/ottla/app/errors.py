@@ -4,12 +4,11 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Final
+from typing import Final
+
+lazy from confluent_kafka import KafkaError, Message
 
 from ottla.core.errors import ErrorCode, OttlaError
-
-if TYPE_CHECKING:
-    from confluent_kafka import KafkaError, Message
 
 _CONTENT_VARIABLE: Final = "OTTLA_LOG_RECORD_CONTENT"
 _KEY_BYTES_MAX: Final = 100

@@ -9,16 +9,14 @@ from __future__ import annotations
 import shlex
 from collections.abc import Iterable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from confluent_kafka import KafkaError, KafkaException
 
 from ottla.core.security.acl_words import Resource
 from ottla.core.security.acls import ResourceType
-
-if TYPE_CHECKING:
-    from ottla.app.batch_producer import BatchProducer, Undelivered
-    from ottla.app.connection import Connection
+lazy from ottla.app.batch_producer import BatchProducer, Undelivered
+lazy from ottla.app.connection import Connection
 
 _GRANT_COMMAND: Final = "ottla acl allow"
 _UNKNOWN_USER: Final = "USER"

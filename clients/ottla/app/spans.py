@@ -8,21 +8,18 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from opentelemetry import context, propagate, trace
+lazy from confluent_kafka import Message
 
 from ottla import __version__
 from ottla.app.codecs import UndecodableError
 from ottla.app.error_texts import describe_error, error_message, format_traceback
 from ottla.app.errors import logs_content
 from ottla.app.records import headers_of
-
-if TYPE_CHECKING:
-    from confluent_kafka import Message
-
-    from ottla.app.listener import Listener
-    from ottla.app.records import HeaderList
+lazy from ottla.app.listener import Listener
+lazy from ottla.app.records import HeaderList
 
 _LINKS_MAX: Final = 128  # the SDK's default limit
 _KEY_BYTES_MAX: Final = 256

@@ -22,7 +22,7 @@ from ottla.app.records import Headers, Key
 from ottla.app.relay.runner import Relay
 from ottla.app.relay.tables import EVENTS, LEASE, Execute, NewEvent
 
-if TYPE_CHECKING:  # this import needs greenlet
+if TYPE_CHECKING:  # the library is optional
     from sqlalchemy.ext.asyncio import (
         AsyncConnection,
         AsyncEngine,

@@ -8,14 +8,12 @@ from __future__ import annotations
 import sys
 import threading
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from prometheus_client import Counter, Gauge
 
 from ottla.app.observer import Observer, Tracer
-
-if TYPE_CHECKING:
-    from ottla.app.listener import Listener
+lazy from ottla.app.listener import Listener
 
 TOPICS_MAX: Final = 1_000
 """The most topics that have a label of their own.

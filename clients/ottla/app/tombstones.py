@@ -9,7 +9,7 @@ import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 from weakref import WeakMethod
 
 from confluent_kafka import KafkaError, KafkaException
@@ -23,9 +23,7 @@ from ottla.client.producing.tombstones import TombstoneCheck, Verdict, refusal_t
 from ottla.core.addresses import Address
 from ottla.core.clock import SystemClock
 from ottla.core.errors import ConfigError, OttlaError
-
-if TYPE_CHECKING:
-    from ottla.client.connections.cluster import Cluster
+lazy from ottla.client.connections.cluster import Cluster
 
 logger = logging.getLogger("ottla.app")
 

@@ -15,6 +15,8 @@ import typer
 
 from ottla.core.errors import ConfigError
 from ottla.core.system.operating_system import require_posix
+lazy from ottla.core.system import installation
+lazy from ottla.core.system.separate_server import python_with_libraries, server_python
 
 SERVER_COMMANDS: Final = {
     "log": "Check, print and replay logs on disk.",
@@ -30,11 +32,8 @@ def reexec_for_server_code() -> None:
     again. So call this before the command changes anything or reads its input. Raises ServerMissing
     if there is no server.
     """
-    from ottla.core.system.installation import server_folder
-    from ottla.core.system.separate_server import server_python
-
     require_posix()
-    if (python := server_python()) and server_folder() is None:
+    if (python := server_python()) and installation.server_folder() is None:
         _exec_ottla_with(python)
 
 
@@ -43,8 +42,6 @@ def reexec_for_server_libraries() -> None:
 
     Unlike `reexec_for_server_code`, this returns normally if no server is installed.
     """
-    from ottla.core.system.separate_server import python_with_libraries
-
     if python := python_with_libraries():
         _exec_ottla_with(python)
 
@@ -60,8 +57,6 @@ def server_command(name: str) -> Any:
     The placeholder reruns the command with a separately installed server, or fails if there is
     none.
     """
-    from ottla.core.system.installation import install_command
-
     app = typer.Typer(add_completion=False)
 
     @app.command(
@@ -74,7 +69,7 @@ def server_command(name: str) -> Any:
         reexec_for_server_code()
         raise ConfigError(
             f"the installed server lacks the command '{name}'; install it again with: "
-            + install_command("server")
+            + installation.install_command("server")
         )
 
     return typer.main.get_command(app)

@@ -14,6 +14,7 @@ from collections.abc import Sequence
 from functools import cache
 from importlib import import_module
 from typing import Annotated
+lazy from importlib.metadata import version
 
 import typer
 
@@ -25,6 +26,7 @@ from ottla.cli.terminal.output import fail, flush, note, say, visible
 from ottla.cli.typer_version import check_typer_click_versions
 from ottla.core.errors import OttlaError, ProtocolError
 from ottla.core.text.characters import invisible_warning
+lazy from ottla.cli.nodes import local
 
 FAILED = 1
 USAGE = 2
@@ -153,8 +155,6 @@ def build_app(only: str = "") -> typer.Typer:
     )
     app.callback()(_global_options)
     if only not in _COMMANDS:
-        from ottla.cli.nodes import local
-
         local.register(app)
         if only in (
             command.callback.__name__ for command in app.registered_commands if command.callback
@@ -173,8 +173,6 @@ def build_app(only: str = "") -> typer.Typer:
 
 def _show_version(is_requested: bool) -> None:
     if is_requested:
-        from importlib.metadata import version
-
         say(f"ottla {version('ottla')}")
         raise typer.Exit
 

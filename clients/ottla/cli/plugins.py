@@ -8,7 +8,8 @@ built-in command.
 from __future__ import annotations
 
 from functools import cache
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from importlib.metadata import EntryPoint, entry_points
 
 import typer
 
@@ -16,9 +17,7 @@ from ottla.cli.handover import SERVER_COMMANDS, server_command
 from ottla.cli.options.connection_options import add_to_commands
 from ottla.cli.terminal.help import Group, with_plain_help
 from ottla.cli.terminal.output import fail
-
-if TYPE_CHECKING:
-    from importlib.metadata import EntryPoint
+lazy from ottla.core.text.similar_names import unit_of
 
 GROUP = "ottla.commands"
 
@@ -26,8 +25,6 @@ GROUP = "ottla.commands"
 @cache
 def installed() -> dict[str, EntryPoint]:
     """Return the entry points of the plugins, by command name."""
-    from importlib.metadata import entry_points
-
     return {entry.name: entry for entry in entry_points(group=GROUP)}
 
 
@@ -66,8 +63,6 @@ def _add_time_unit_hint(error: Any) -> None:
     For Kafka's --timeout-ms, Typer suggests --timeout. That option is in seconds, so a user who
     keeps the same number would wait 1,000 times as long.
     """
-    from ottla.core.text.similar_names import unit_of
-
     if unit := unit_of(error.option_name):
         error.message = f"{error.message.rstrip('.')}. A unit belongs to the value, as in 24{unit}."
 

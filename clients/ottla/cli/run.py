@@ -12,7 +12,7 @@ import traceback
 from enum import StrEnum
 from pathlib import Path
 from types import ModuleType
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -27,9 +27,9 @@ from ottla.core.system.installation import (
     is_uv_or_pipx_tool,
 )
 from ottla.core.system.operating_system import IS_POSIX
-
-if TYPE_CHECKING:
-    from ottla.app import App
+lazy from ottla.app import App
+lazy from ottla.app.needed_rights import grant_script
+lazy from ottla.core.security.acl_words import parse_principal
 
 
 class Level(StrEnum):
@@ -96,8 +96,8 @@ def run(
     """
     _use_the_project_environment()
     try:
-        from ottla.app.log import printable
-        from ottla.app.serving import process, reloading
+        from ottla.app.log import printable  # noqa: PLC0415
+        from ottla.app.serving import process, reloading  # noqa: PLC0415
     except ModuleNotFoundError as error:
         advice = _tool_install_advice() if is_uv_or_pipx_tool() else install_command("app")
         raise OttlaError(f"'ottla run' needs {error.name}: {advice}") from None
@@ -143,9 +143,6 @@ def run(
 
 def _print_rights(reference: str, user: str, sends_to: list[str]) -> None:
     """Print a shell script that grants the rights of an app."""
-    from ottla.app.needed_rights import grant_script
-    from ottla.core.security.acl_words import parse_principal
-
     try:
         principal = parse_principal(user)
     except ValueError as error:
@@ -187,8 +184,6 @@ def load_app(reference: str) -> App:
     Raises OttlaError if there is no such app, or if the import fails. A failed import prints its
     traceback.
     """
-    from ottla.app import App
-
     location, _, name = reference.partition(":")
     module = _import_module(location)
     apps = {key: value for key, value in vars(module).items() if isinstance(value, App)}

@@ -23,7 +23,7 @@ def main() -> None:
     if _TUNED_COMMANDS.isdisjoint(sys.argv[1:2]):
         sys.exit(_run())
     gc.set_threshold(_ALLOCATIONS_PER_COLLECTION)
-    from ottla.core.system.dataclass_cache import cached_dataclasses
+    from ottla.core.system.dataclass_cache import cached_dataclasses  # noqa: PLC0415
 
     with cached_dataclasses("cli", module_prefix="ottla."):
         exit_code = _run()
@@ -32,6 +32,6 @@ def main() -> None:
 
 
 def _run() -> int:
-    from ottla.cli.main import run_process_arguments
+    from ottla.cli.main import run_process_arguments  # noqa: PLC0415
 
     return run_process_arguments()

@@ -22,7 +22,7 @@ def check_typer_click_versions() -> None:
     release = _major_minor(typer.__version__)
     if release >= (0, 18):
         return
-    from importlib.metadata import version
+    from importlib.metadata import version  # noqa: PLC0415
 
     too_new = (8, 2) if release < (0, 16) else (8, 3)
     if _major_minor(version("click")) < too_new:

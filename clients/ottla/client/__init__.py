@@ -21,29 +21,26 @@ errors are retried until the given deadline, and `ClientOptions.on_retry` is cal
 
 from __future__ import annotations
 
-from importlib import import_module
-from typing import TYPE_CHECKING, Any
-
-if TYPE_CHECKING:
-    from ottla.client.admin import Admin
-    from ottla.client.consumer import Consumer
-    from ottla.client.errors import (
-        AuthenticationError,
-        ClientError,
-        ConnectionLostError,
-        DeadlineError,
-        DeliveryError,
-        FatalTransactionError,
-        NoClusterError,
-        ProducerFencedError,
-        TransactionAbortableError,
-        UnsupportedApiError,
-    )
-    from ottla.client.options import ClientOptions
-    from ottla.client.producer import Producer
-    from ottla.client.security import Security
-    from ottla.client.share_consumer import ShareConsumer
-    from ottla.client.transactional_producer import TransactionalProducer
+# A command needs only one of these classes, and only some of them need compression.
+lazy from ottla.client.admin import Admin
+lazy from ottla.client.consumer import Consumer
+lazy from ottla.client.errors import (
+    AuthenticationError,
+    ClientError,
+    ConnectionLostError,
+    DeadlineError,
+    DeliveryError,
+    FatalTransactionError,
+    NoClusterError,
+    ProducerFencedError,
+    TransactionAbortableError,
+    UnsupportedApiError,
+)
+lazy from ottla.client.options import ClientOptions
+lazy from ottla.client.producer import Producer
+lazy from ottla.client.security import Security
+lazy from ottla.client.share_consumer import ShareConsumer
+lazy from ottla.client.transactional_producer import TransactionalProducer
 
 __all__ = [
     "Admin",
@@ -64,20 +61,3 @@ __all__ = [
     "TransactionalProducer",
     "UnsupportedApiError",
 ]
-
-_MODULE_BY_EXPORTED_NAME = {"Admin": "admin", "ClientOptions": "options", "Consumer": "consumer"}
-_MODULE_BY_EXPORTED_NAME |= {
-    "Producer": "producer",
-    "Security": "security",
-    "ShareConsumer": "share_consumer",
-    "TransactionalProducer": "transactional_producer",
-}
-
-
-def __getattr__(name: str) -> Any:
-    # Import lazily: a command needs only one of these classes, and only some need compression.
-    if name not in __all__:
-        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    return getattr(
-        import_module(f"ottla.client.{_MODULE_BY_EXPORTED_NAME.get(name, 'errors')}"), name
-    )

@@ -22,8 +22,7 @@ from __future__ import annotations
 
 import ssl
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-from importlib import import_module
-from typing import TYPE_CHECKING
+lazy from datetime import timedelta
 
 from ottla.client import configs
 from ottla.client.configs import ConfigChange, ConfigResource
@@ -76,79 +75,39 @@ from ottla.protocol.messages.delete_topics_request import DeleteTopicsRequest
 from ottla.protocol.messages.delete_topics_response import DeleteTopicsResponse
 from ottla.protocol.messages.describe_cluster_request import DescribeClusterRequest
 from ottla.protocol.messages.describe_cluster_response import DescribeClusterResponse
-
-
-class _LazyModule:
-    """A module of this package that is imported at its first use.
-
-    A command of the CLI needs only one or two of these modules. Importing the message codecs of all
-    of them would take a quarter of the command's start-up time.
-    """
-
-    def __init__(self, name: str) -> None:
-        self._name = f"ottla.client.{name}"
-
-    def __getattr__(self, name: str) -> object:
-        return getattr(import_module(self._name), name)
-
-
-if TYPE_CHECKING:
-    from datetime import timedelta
-
-    from ottla.client import quorum, quotas, reassignments, transactions
-    from ottla.client.administration import (
-        accounts,
-        acls,
-        backup,
-        clock,
-        deleted,
-        features,
-        group_admin,
-        healing,
-        mirror,
-        moves,
-        passwords,
-        record_deletion,
-        scrub,
-        share_admin,
-        user_removal,
-        users,
-    )
-    from ottla.core.clock import ClusterTime
-    from ottla.core.reassignment import planner
-    from ottla.protocol.calls.backup import (
-        BackupStatus,
-        RestorePlan,
-        RestorePoint,
-        RestoreRequest,
-        TopicProgress,
-    )
-    from ottla.protocol.calls.healing import HealingStatus
-    from ottla.protocol.calls.mirror import Link, LinkPlan, LinkRequest, LinkStatus
-    from ottla.protocol.calls.mirror_switch import ReverseReport, ReverseRequest, SwitchReport
-    from ottla.protocol.calls.moves import Goal, Holdings, Loss, MoveStatus
-    from ottla.protocol.calls.scrub import DamagedRange, ScrubStatus
-else:
-    acls = _LazyModule("administration.acls")
-    backup = _LazyModule("administration.backup")
-    clock = _LazyModule("administration.clock")
-    deleted = _LazyModule("administration.deleted")
-    features = _LazyModule("administration.features")
-    group_admin = _LazyModule("administration.group_admin")
-    healing = _LazyModule("administration.healing")
-    mirror = _LazyModule("administration.mirror")
-    moves = _LazyModule("administration.moves")
-    quorum = _LazyModule("quorum")
-    quotas = _LazyModule("quotas")
-    scrub = _LazyModule("administration.scrub")
-    reassignments = _LazyModule("reassignments")
-    record_deletion = _LazyModule("administration.record_deletion")
-    share_admin = _LazyModule("administration.share_admin")
-    transactions = _LazyModule("transactions")
-    accounts = _LazyModule("administration.accounts")
-    passwords = _LazyModule("administration.passwords")
-    user_removal = _LazyModule("administration.user_removal")
-    users = _LazyModule("administration.users")
+lazy from ottla.client import quorum, quotas, reassignments, transactions
+lazy from ottla.client.administration import (
+    accounts,
+    acls,
+    backup,
+    clock,
+    deleted,
+    features,
+    group_admin,
+    healing,
+    mirror,
+    moves,
+    passwords,
+    record_deletion,
+    scrub,
+    share_admin,
+    user_removal,
+    users,
+)
+lazy from ottla.core.clock import ClusterTime
+lazy from ottla.core.reassignment import planner
+lazy from ottla.protocol.calls.backup import (
+    BackupStatus,
+    RestorePlan,
+    RestorePoint,
+    RestoreRequest,
+    TopicProgress,
+)
+lazy from ottla.protocol.calls.healing import HealingStatus
+lazy from ottla.protocol.calls.mirror import Link, LinkPlan, LinkRequest, LinkStatus
+lazy from ottla.protocol.calls.mirror_switch import ReverseReport, ReverseRequest, SwitchReport
+lazy from ottla.protocol.calls.moves import Goal, Holdings, Loss, MoveStatus
+lazy from ottla.protocol.calls.scrub import DamagedRange, ScrubStatus
 
 _DEADLINE_MARGIN_MS = 500  # the broker times out before the client, and can report the cause
 

@@ -11,6 +11,7 @@ import binascii
 import random
 import re
 from typing import TypeAlias
+lazy import hashlib
 
 Uuid: TypeAlias = bytes
 NIL_UUID: Uuid = bytes(16)
@@ -80,8 +81,6 @@ def escaped_topic_name(wanted: str) -> str:
 
 def hashed_topic_name(wanted: str) -> str:
     """Return a legal topic name that resembles `wanted`, and ends with its hash."""
-    import hashlib  # Few programs need it, and every program imports this module.
-
     digest = hashlib.sha256(wanted.encode()).hexdigest()[:12]
     return f"{re.sub(r'[^A-Za-z0-9._-]', '-', wanted)[:230]}-{digest}"
 

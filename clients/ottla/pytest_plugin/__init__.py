@@ -131,7 +131,7 @@ def _start_cluster_before_import(config: pytest.Config) -> None:
     if not only_lists:
         _clusters_plugin(config).prepare()
     elif not config.pluginmanager.has_plugin(_LISTING_PLUGIN_NAME):
-        from ottla.pytest_plugin.listing import Listing
+        from ottla.pytest_plugin.listing import Listing  # noqa: PLC0415
 
         config.pluginmanager.register(Listing(config), _LISTING_PLUGIN_NAME)
 
@@ -143,7 +143,7 @@ def _runs_no_tests(config: pytest.Config) -> bool:
 
 
 def _clusters_plugin(config: pytest.Config) -> Clusters:
-    from ottla.pytest_plugin.clusters import Clusters
+    from ottla.pytest_plugin.clusters import Clusters  # noqa: PLC0415
 
     clusters = config.pluginmanager.get_plugin(_CLUSTERS_PLUGIN_NAME)
     if not isinstance(clusters, Clusters):

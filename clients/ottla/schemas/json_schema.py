@@ -11,7 +11,7 @@ import json
 import re
 from collections.abc import Mapping
 from decimal import Decimal
-from typing import TYPE_CHECKING, Any, Final, NoReturn
+from typing import Any, Final, NoReturn
 
 from ottla.schemas.formats import (
     Incompatibility,
@@ -25,11 +25,9 @@ from ottla.schemas.formats import (
 )
 from ottla.schemas.json_numbers import parse_decimal
 from ottla.schemas.json_source import dump, excerpt, load
-
-if TYPE_CHECKING:
-    from ottla.schemas.json_schema_graph import Subschema
-    from ottla.schemas.json_schema_patterns import Patterns
-    from ottla.schemas.json_schema_validation import Validator
+lazy from ottla.schemas.json_schema_graph import Subschema
+lazy from ottla.schemas.json_schema_patterns import Patterns
+lazy from ottla.schemas.json_schema_validation import Validator
 
 _LONE_SURROGATE_PATTERN: Final = re.compile(
     r"(\\\\|\\ud[89ab]\w\w\\ud[c-f]\w\w)|\\ud[89a-f][0-9a-f]{2}", re.I
@@ -74,7 +72,7 @@ class JsonSchema(Schema):
             reason = f"one of the two schemas is not valid: {error}"
             return [Incompatibility("$", reason, "delete that version, or use compatibility NONE")]
         with needing_libraries(self.kind):
-            from ottla.schemas.json_schema_compatibility import incompatibilities
+            from ottla.schemas.json_schema_compatibility import incompatibilities  # noqa: PLC0415
         return incompatibilities(*graphs)
 
     def encode(self, value: Any) -> bytes:
@@ -98,7 +96,7 @@ class JsonSchema(Schema):
         if self._validator is None:
             try:
                 with needing_libraries(self.kind):
-                    from ottla.schemas.json_schema_validation import Validator
+                    from ottla.schemas.json_schema_validation import Validator  # noqa: PLC0415
                 self._validator = Validator(*self._graph())
             except Undecided as error:
                 raise UndecidedValue(str(error)) from None
@@ -113,7 +111,7 @@ class JsonSchema(Schema):
         """
         if self._graph_or_error is None:
             with needing_libraries(self.kind):
-                from ottla.schemas.json_schema_graph import link
+                from ottla.schemas.json_schema_graph import link  # noqa: PLC0415
             try:
                 self._graph_or_error = link(self._document, self._references)
             except Undecided:

@@ -12,7 +12,7 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from datetime import UTC, datetime
 from operator import attrgetter
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from ottla.client.admin import Admin
 from ottla.client.consuming.offsets import TopicPartition, list_offsets
@@ -30,11 +30,15 @@ from ottla.testing.records import Record, decode_json, decode_text
 from ottla.testing.waiting import CLOCK, POLL_SECONDS, NotYet
 from ottla.tools.local.control import Control
 from ottla.tools.local.unpatched import connect, monotonic, sleep
-
-if TYPE_CHECKING:
-    from ottla.client.consuming.fetcher import ConsumerRecord
-    from ottla.client.producing.accumulator import Delivery
-    from ottla.tools.search import Decoder, Shown
+lazy from ottla.client.consumer import Consumer
+lazy from ottla.client.consuming.fetcher import ConsumerRecord
+lazy from ottla.client.producer import Producer
+lazy from ottla.client.producing.accumulator import Delivery
+lazy from ottla.client.transactional_producer import TransactionalProducer
+lazy from ottla.record.batch import read_header
+lazy from ottla.tools.search import Decoder, Shown
+lazy from ottla.tools.search.scan import WINDOW_BYTES_MAX
+lazy from ottla.tools.search.topic_log import TopicLog
 
 
 class _Transport(SocketTransport):
@@ -115,10 +119,6 @@ class HelperClient(Admin):
 
     def _has_decided_batch(self, key: TopicPartition, offsets: range) -> bool:
         """Return whether `offsets` has a batch that does not belong to an open transaction."""
-        from ottla.record.batch import read_header
-        from ottla.tools.search.scan import WINDOW_BYTES_MAX
-        from ottla.tools.search.topic_log import TopicLog
-
         open_from = {
             producer.producer_id: producer.transaction_start_offset
             for producer in self.describe_producers([key])
@@ -138,8 +138,6 @@ class HelperClient(Admin):
         """Yield the committed records at these offsets, which must be below the last stable
         offsets.
         """
-        from ottla.client.consumer import Consumer
-
         ranges = {partition: offsets for partition, offsets in ranges.items() if offsets}
         consumer = Consumer(
             self._bootstrap,
@@ -167,9 +165,6 @@ class HelperClient(Admin):
         headers: tuple[tuple[str, bytes | None], ...],
     ) -> ConsumerRecord:
         """Write a record, and return it once all in-sync replicas have it."""
-        from ottla.client.consuming.fetcher import ConsumerRecord
-        from ottla.client.producer import Producer
-
         deliveries: list[Delivery] = []
         timestamp_ms = CLOCK.timestamp_ms()
         seconds = self._options.timeout_ms / 1000
@@ -196,8 +191,6 @@ class HelperClient(Admin):
 
     def fence(self, transactional_id: str) -> None:
         """Abort the open transaction of this transactional id, and fence its producer."""
-        from ottla.client.transactional_producer import TransactionalProducer
-
         with TransactionalProducer(
             self._bootstrap, transactional_id=transactional_id, options=self._options
         ) as successor:
@@ -233,8 +226,6 @@ class HelperClient(Admin):
         )
 
     def _decoder(self, topic: str) -> Decoder:
-        from ottla.tools.search import Decoder
-
         if topic not in self._decoders:
             self._decoders[topic] = Decoder(topic, self.cluster)
         return self._decoders[topic]

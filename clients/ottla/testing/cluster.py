@@ -15,7 +15,7 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 from pathlib import Path
 from types import TracebackType
-from typing import TYPE_CHECKING, Self
+from typing import Self
 
 from ottla.client.model import OffsetSpec, PartitionDescription
 from ottla.client.options import ClientOptions
@@ -39,9 +39,11 @@ from ottla.tools.local.probes import brokers_seen
 from ottla.tools.local.secure_files import CLIENTS
 from ottla.tools.local.temporary import TemporaryFolder
 from ottla.tools.local.unpatched import monotonic, sleep
-
-if TYPE_CHECKING:
-    from ottla.schemas.client import RegistryClient
+lazy from ottla.schemas.client import RegistryClient, basic
+lazy from ottla.tools.apply.execution import Applier
+lazy from ottla.tools.apply.planner import Options
+lazy from ottla.tools.apply.reader import read_declaration
+lazy from ottla.tools.local.leaders import rebalance_leaders
 
 _WRITE_CACHING = "ottla.log.write.caching"
 _AUDIT_TOPIC = "audit.log.topic"
@@ -384,10 +386,6 @@ class Cluster(Faults, Helpers):
 
     def apply(self, file: Path | str) -> None:
         """Run `ottla apply FILE --development --execute`, and wait until its topics are served."""
-        from ottla.tools.apply.execution import Applier
-        from ottla.tools.apply.planner import Options
-        from ottla.tools.apply.reader import read_declaration
-
         wanted = read_declaration(Path(file), needs_passwords=self.security is not None)
         with self._admin() as admin:
             applier = Applier(admin, self._registry_client)
@@ -483,8 +481,6 @@ class Cluster(Faults, Helpers):
         return HelperClient(",".join(map(self.address, nodes)), options, self._control)
 
     def _registry_client(self) -> RegistryClient:
-        from ottla.schemas.client import RegistryClient, basic
-
         security = self.security or Security()
         login = basic(security.user or "", security.password or "")
         return RegistryClient(self.schema_registry_url, lambda: login, security.ssl_context())
@@ -508,8 +504,6 @@ class Cluster(Faults, Helpers):
         self._start_existing()
 
     def _start_existing(self) -> None:
-        from ottla.tools.local.leaders import rebalance_leaders  # a new cluster does not need it
-
         self.start_all()
         rebalance_leaders(self._cluster, EXEMPT_CLIENT_ID)
 

@@ -13,7 +13,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from operator import methodcaller
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from ottla.core.errors import ConfigError, OttlaError
 from ottla.testing.access import HelperClient
@@ -44,9 +44,8 @@ from ottla.testing.waiting import (
 )
 from ottla.tools.local.cluster import LocalCluster
 from ottla.tools.local.control import Control
-
-if TYPE_CHECKING:
-    from ottla.schemas.client import RegistryClient
+lazy from ottla.schemas.client import RegistryClient
+lazy from ottla.schemas.formats import InvalidValue
 
 TIMEOUT_SECONDS: Final = 30.0
 """The default time-out of the helpers."""
@@ -410,8 +409,6 @@ class Helpers(ABC):
     def __encode(self, content: object, subject: str | None) -> bytes | None:
         if subject is None or content is None:
             return encode(content)
-        from ottla.schemas.formats import InvalidValue
-
         try:
             return self._registry_client().encoder(subject).encode(encode_json(content))
         except InvalidValue as error:

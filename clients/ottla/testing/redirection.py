@@ -10,15 +10,13 @@ import os
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from ottla.client.settings import redirects
 from ottla.client.settings.cluster_settings import CLIENT_FILE, KEYS, read_client_file
 from ottla.client.settings.redirects import Redirect
 from ottla.core.errors import OttlaError
-
-if TYPE_CHECKING:
-    from ottla.testing.cluster import Cluster
+lazy from ottla.testing.cluster import Cluster
 
 _REGISTRY_VARIABLE: Final = "OTTLA_SCHEMA_REGISTRY"
 

@@ -8,6 +8,7 @@ from collections.abc import Callable, Coroutine
 from contextvars import ContextVar
 from functools import wraps
 from typing import Any, Final
+lazy import asyncio
 
 from ottla.client.errors import ConnectionLostError, DeadlineError, NoClusterError, sentence
 from ottla.core.errors import ConfigError, OttlaError, ProtocolError
@@ -81,8 +82,6 @@ def in_thread[**P, T](function: Callable[P, T]) -> Callable[P, Coroutine[Any, An
 
     @wraps(function)
     async def call(*arguments: P.args, **options: P.kwargs) -> T:
-        import asyncio
-
         cancelled = threading.Event()
 
         def run() -> T:

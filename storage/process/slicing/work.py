@@ -16,15 +16,13 @@ import heapq
 import threading
 import time
 from collections.abc import Awaitable, Callable, Coroutine, Generator, Iterable, Iterator
-from typing import TYPE_CHECKING, Any, Final, cast
+from typing import Any, Final, cast
+
+lazy from greenlet import greenlet
 
 from ottla.core.errors import InvariantError
 from storage.process.slicing import guard
 from storage.process.slicing.turns import SHORT_WORK_THRESHOLD_MS, TimeSliceScheduler
-
-if TYPE_CHECKING:
-    from greenlet import greenlet
-
 
 STEPS_BEFORE_FIRST_PAUSE: Final = 64
 """Work pauses only after this many steps, so that a small request runs to its end even if the event
@@ -258,8 +256,6 @@ def _get_turn_scheduler() -> TimeSliceScheduler:
 
 
 def _new_worker_greenlet() -> greenlet:
-    from greenlet import greenlet
-
     def serve(_: None) -> None:
         while True:
             cast(Any, _thread_state.work).call()

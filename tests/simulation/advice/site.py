@@ -10,8 +10,7 @@ from dataclasses import dataclass, replace
 from typing import Any
 from unittest import mock
 
-from broker.api.configs import host
-from broker.api.handlers import ottla_call
+from broker.api.handlers import describe_configs, ottla_call
 from broker.api.handlers.calls import serving
 from controller.mover import history, operator_goals
 from ottla.client import Admin
@@ -119,7 +118,7 @@ class SimulatedSite(Site):
             observed(self.world),
             mock.patch.object(history, "RETRY_MS", 3_000),
             mock.patch.object(operator_goals, "STOPPED_AFTER_MS", 2_000),
-            mock.patch.object(host, "host_report", no_report),
+            mock.patch.object(describe_configs, "host_report", no_report),
             # Only the first story of a process would wait for an import, so no seed would repeat.
             mock.patch.object(ottla_call, "import_in_thread", mock.AsyncMock()),
             mock.patch.object(serving, "import_in_thread", mock.AsyncMock()),

@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING, Final, assert_never, cast
+from typing import Final, assert_never, cast
 
 from broker.api.handlers.calls.serving import CallContext, CallHandler
 from broker.api.security.access import Operation, RequiredAccess, ResourceType
@@ -30,10 +30,10 @@ from ottla.protocol.calls.backup import (
     Selection,
 )
 from storage.process.slicing import Work, paced
-
-if TYPE_CHECKING:
-    from broker.api.handlers.services import BrokerServices
-    from broker.archive.service import Archive
+lazy from broker.api.handlers.services import BrokerServices
+lazy from broker.archive import reports
+lazy from broker.archive.reports import describe_points
+lazy from broker.archive.service import Archive
 
 CATCH_UP_TIMEOUT_MS: Final = 10_000
 _CREATE_TOPIC_ACCESS: Final = RequiredAccess(
@@ -59,8 +59,6 @@ async def handle_archive_call(
     if action is not Action.LIST:
         # Raise an error if the cluster's `metadata.version` is too low for the archive.
         check_archive_supported(services.metadata.state)
-    from broker.archive import reports
-
     selection = arguments if isinstance(arguments, Selection) else Selection()
     # Masks the names of the topics that the user may not see.
     visible = TopicNameMasker(services.authorizer, session, services.metadata.state.topic_ids)
@@ -143,8 +141,6 @@ def _masked_restore_points(
 
 async def _find_restore_point(archive: Archive, name: str) -> RestorePoint | None:
     """Return the restore point with this name, or None. Raises if the archive is not read yet."""
-    from broker.archive.reports import describe_points
-
     if not archive.view.is_current:
         not_read_error = ProtocolError(
             ErrorCode.NOT_CONTROLLER, "the latest manifest is not read yet"
@@ -162,8 +158,6 @@ async def _create_restore_point(
     archive: Archive, name: str, validate_only: bool
 ) -> list[RestorePoint]:
     """Create a named restore point, and return it in a list. A dry run returns an empty list."""
-    from broker.archive.reports import describe_points
-
     if await _find_restore_point(archive, name) is not None:
         raise ProtocolError(
             ErrorCode.DUPLICATE_RESOURCE,

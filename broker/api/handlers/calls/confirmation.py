@@ -9,7 +9,6 @@ broker refuses reads. With this command, the operator declares the silent broker
 from __future__ import annotations
 
 import logging
-from typing import TYPE_CHECKING
 
 from broker.api.handlers.calls.serving import CallContext, CallHandler
 from broker.confirmation.confirmation import isolation_steps
@@ -18,10 +17,8 @@ from ottla.core.health.standing import IsolationStatus
 from ottla.core.health.steps import remedy_text
 from ottla.protocol.calls import table
 from ottla.protocol.calls.call import NoArguments
-
-if TYPE_CHECKING:
-    from broker.confirmation.verdict import Verdict
-    from controller.metadata.state import ClusterState
+lazy from broker.confirmation.verdict import Verdict
+lazy from controller.metadata.state import ClusterState
 
 logger = logging.getLogger(__name__)
 

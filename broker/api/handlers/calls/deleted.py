@@ -8,7 +8,7 @@ runs the listing in slices, between which other tasks run.
 from __future__ import annotations
 
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.api.handlers.calls.serving import CallContext, CallHandler
 from broker.api.handlers.deleted_topics import is_administrator
@@ -20,10 +20,8 @@ from ottla.protocol.calls import table
 from ottla.protocol.calls.call import NoArguments
 from ottla.protocol.calls.lookups import DeletedTopic
 from storage.process.slicing import Work, paced
-
-if TYPE_CHECKING:
-    from broker.api.handlers.services import BrokerServices
-    from broker.api.security.session import Session
+lazy from broker.api.handlers.services import BrokerServices
+lazy from broker.api.security.session import Session
 
 _DESCRIBE_TOPIC_ACCESS: Final = RequiredAccess(
     Operation.DESCRIBE, ResourceType.TOPIC, or_cluster_operation=Operation.DELETE

@@ -13,7 +13,6 @@ The question about each list needs a right that the asking command needs anyway:
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import TYPE_CHECKING
 
 from broker.api.handlers.calls.serving import CallContext, CallHandler
 from broker.api.security.access import CLUSTER_NAME, Operation, RequiredAccess, ResourceType
@@ -24,10 +23,8 @@ from ottla.protocol.calls import table
 from ottla.protocol.calls.lookups import HiddenQuestion
 from ottla.protocol.extensions.hidden import Listing
 from storage.process.slicing import paced, run_coroutine
-
-if TYPE_CHECKING:
-    from broker.api.handlers.services import BrokerServices
-    from broker.api.security.session import Session
+lazy from broker.api.handlers.services import BrokerServices
+lazy from broker.api.security.session import Session
 
 
 async def report_whether_acls_hide_entries(context: CallContext, question: HiddenQuestion) -> bool:

@@ -16,6 +16,7 @@ from ottla.core.checks import check
 from ottla.core.configs.config_spec import shown
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.protocol.calls import table
+lazy from broker.mirror.calls import AdminCall
 
 METADATA_CATCH_UP_MS: Final = 10_000
 """How long a call waits until this broker has the controller's latest metadata."""
@@ -38,7 +39,6 @@ async def handle_mirror_call(context: CallContext, parsed: object) -> object:
     actions = {} if services.mirror is None else (await services.mirror.load()).context.actions
     if action not in actions:
         raise ProtocolError(ErrorCode.INVALID_REQUEST, f"a mirror has no action '{shown(action)}'")
-    from broker.mirror.calls import AdminCall
 
     def arguments[T](kind: type[T]) -> T:
         check(isinstance(parsed, kind), "a call has one type of arguments", action=action)

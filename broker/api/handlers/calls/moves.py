@@ -13,7 +13,7 @@ from __future__ import annotations
 import json
 import shlex
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.api.handlers.calls.serving import CallContext, CallHandler
 from broker.api.security.access import Operation, RequiredAccess, ResourceType
@@ -26,10 +26,8 @@ from ottla.protocol.calls import table
 from ottla.protocol.calls.moves import Action, Arguments, Holdings
 from storage.process.interpreter import compute_in_thread
 from storage.process.slicing import Work, paced
-
-if TYPE_CHECKING:
-    from broker.api.handlers.services import BrokerServices
-    from controller.metadata.state import ClusterState
+lazy from broker.api.handlers.services import BrokerServices
+lazy from controller.metadata.state import ClusterState
 
 CALL_TIMEOUT_MS: Final = 25_000
 

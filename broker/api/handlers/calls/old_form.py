@@ -11,7 +11,6 @@ from __future__ import annotations
 import json
 from collections.abc import Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from broker.api.configs.entries import SOURCE_TOPIC, node_status_entry
 from broker.api.configs.resources import BROKER_TYPE
@@ -40,15 +39,14 @@ from ottla.protocol.messages.incremental_alter_configs_response import (
 )
 from ottla.protocol.messages.ottla_call_request import OttlaCallRequest
 from storage.process.slicing import paced
-
-if TYPE_CHECKING:
-    from broker.api.handlers.services import BrokerServices
-    from broker.api.security.session import Session
-    from ottla.protocol.messages.describe_configs_request import DescribeConfigsResource
-    from ottla.protocol.messages.incremental_alter_configs_request import (
-        AlterConfigsResource,
-        IncrementalAlterConfigsRequest,
-    )
+lazy from broker.api.handlers.calls.user import user_statuses
+lazy from broker.api.handlers.services import BrokerServices
+lazy from broker.api.security.session import Session
+lazy from ottla.protocol.messages.describe_configs_request import DescribeConfigsResource
+lazy from ottla.protocol.messages.incremental_alter_configs_request import (
+    AlterConfigsResource,
+    IncrementalAlterConfigsRequest,
+)
 
 
 def embedded_call(request: IncrementalAlterConfigsRequest) -> OttlaCallRequest | None:
@@ -135,8 +133,6 @@ def user_config_entries(
     services: BrokerServices, session: Session, names: Sequence[str] | None
 ) -> list[DescribeConfigsResourceResult]:
     """Return the groups and the cut-off (blocked access) of users, as DescribeConfigs entries."""
-    from broker.api.handlers.calls.user import user_statuses
-
     about = "The groups and the cut-off of a user, as JSON."
     return [
         _entry(status.name, status.account().encode(status.effect), about)

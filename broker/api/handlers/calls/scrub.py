@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from itertools import islice
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.api.handlers.calls.serving import CallContext, CallHandler
 from broker.api.security.access import Operation, RequiredAccess, ResourceType
@@ -30,11 +30,9 @@ from ottla.protocol.calls.scrub import (
     damage_problems,
     join_adjacent,
 )
-
-if TYPE_CHECKING:
-    from broker.repair.service import RepairService
-    from broker.repair.status import RangeStatus
-    from storage.scrubbing.scrubber import DirectoryScrubber
+lazy from broker.repair.service import RepairService
+lazy from broker.repair.status import RangeStatus
+lazy from storage.scrubbing.scrubber import DirectoryScrubber
 
 LISTED_DAMAGED_RANGES_MAX: Final = 1_000
 """The most damaged ranges that a status lists."""

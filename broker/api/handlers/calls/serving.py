@@ -12,10 +12,12 @@ from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass
 from functools import partial
 from importlib import import_module
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
+from broker.api.handlers.services import BrokerServices
 from broker.api.security.access import CLUSTER_NAME, RequiredAccess, ResourceType
 from broker.api.security.permissions import AUTHORIZATION_ERROR_CODES, PermissionChecker
+from broker.api.security.session import Session
 from ottla.core.configs.config_spec import shown
 from ottla.core.errors import DecodeError, ErrorCode, OttlaError, ProtocolError
 from ottla.core.text.typed_json import as_json, from_json
@@ -25,10 +27,6 @@ from ottla.protocol.messages.ottla_call_request import OttlaCallRequest
 from ottla.protocol.messages.ottla_call_response import OttlaCallResponse
 from storage.process.interpreter import compute_in_thread, import_in_thread
 from storage.process.slicing import Work, paced
-
-if TYPE_CHECKING:
-    from broker.api.handlers.services import BrokerServices
-    from broker.api.security.session import Session
 
 _INLINE_PARSE_BYTES_MAX: Final = 32_767
 """The largest arguments that are parsed on the event loop. Longer ones are parsed in a thread."""

@@ -14,7 +14,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Sequence
 from functools import cache, partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.api.handlers.calls.serving import CallContext, CallHandler
 from broker.api.security.access import CLUSTER_NAME, Operation, RequiredAccess, ResourceType
@@ -45,12 +45,10 @@ from ottla.protocol.calls.user import (
     UserStatus,
 )
 from storage.process.slicing import Work, paced
-
-if TYPE_CHECKING:
-    from broker.api.handlers.services import BrokerServices
-    from broker.api.security.session import Session
-    from broker.control.security_admin import ScramCredentialChanges
-    from controller.metadata.state import ClusterState
+lazy from broker.api.handlers.services import BrokerServices
+lazy from broker.api.security.session import Session
+lazy from broker.control.security_admin import ScramCredentialChanges
+lazy from controller.metadata.state import ClusterState
 
 CONTROLLER_TIMEOUT_MS: Final = 15_000
 WRONG_PASSWORD_DELAY_MS: Final = 100

@@ -18,6 +18,7 @@ from broker.settings.loading import load, override_with_values
 from ottla.client.security import client_context
 from ottla.core.errors import ConfigError
 from ottla.core.text.text_files import read_text_file
+lazy from broker.api.security.sasl.key_sets import read_keys
 
 _JWKS_URL_SETTING: Final = "sasl.oauthbearer.jwks.endpoint.url"
 _ISSUER_SETTING: Final = "sasl.oauthbearer.expected.issuer"
@@ -165,8 +166,6 @@ def _check_key_source_settings(source: str, authority: str | None) -> list[str]:
                 "file with the certificates of authorities"
             ) from None
     if is_file(source):
-        from broker.api.security.sasl.key_sets import read_keys
-
         try:
             read_keys(source)
         except (OSError, ValueError) as error:

@@ -15,6 +15,9 @@ from broker.api.security.sasl.settings import OAuthSettings, SaslSettings
 from broker.api.security.sasl.super_users import OwnSuperUsers
 from broker.api.security.sasl.token_keys import TokenKeys
 from ottla.core.security.scram import ScramMechanism
+lazy from broker.api.security.sasl.oauthbearer import BearerTokenValidator, OAuthBearerExchange
+lazy from broker.api.security.sasl.plain import PlainExchange
+lazy from broker.api.security.sasl.scram import ScramExchange
 
 
 class SaslMechanismFactory:
@@ -47,15 +50,8 @@ class SaslMechanismFactory:
     def _mechanism(self, name: str, oauth: OAuthSettings) -> ExchangeFactory:
         match name:
             case "PLAIN":
-                from broker.api.security.sasl.plain import PlainExchange
-
                 return partial(PlainExchange, self._credentials, self._key_deriver)
             case "OAUTHBEARER":
-                from broker.api.security.sasl.oauthbearer import (
-                    BearerTokenValidator,
-                    OAuthBearerExchange,
-                )
-
                 issuers = [
                     BearerTokenValidator(
                         issuer, self._token_keys_for(issuer), self._own_super_users
@@ -63,8 +59,6 @@ class SaslMechanismFactory:
                     for issuer in load_issuer_settings(oauth)
                 ]
                 return partial(OAuthBearerExchange, *issuers)
-        from broker.api.security.sasl.scram import ScramExchange
-
         mechanism = ScramMechanism[name.replace("-", "_")]
         return partial(ScramExchange, mechanism, self._credentials)
 

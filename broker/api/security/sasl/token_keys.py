@@ -6,15 +6,13 @@ import asyncio
 import logging
 from collections.abc import Callable, Iterator
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.api.security.sasl.exchange import AuthenticationUnavailable
 from broker.api.security.sasl.settings import OAuthSettings, is_file
 from ottla.core.backoff import Backoff
 from ottla.core.clock import Clock, SystemClock
-
-if TYPE_CHECKING:
-    from broker.api.security.sasl.key_sets import KeysById, TokenKey
+lazy from broker.api.security.sasl.key_sets import KeysById, TokenKey, read_keys
 
 logger = logging.getLogger(__name__)
 
@@ -109,6 +107,4 @@ class TokenKeys:
 
 def _read_keys(source: str, authority: str | None) -> KeysById:
     # The libraries for HTTP and tokens are loaded only here, on the thread that needs them first.
-    from broker.api.security.sasl.key_sets import read_keys
-
     return read_keys(source, authority)

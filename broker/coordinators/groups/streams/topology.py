@@ -8,9 +8,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from functools import cached_property
-from typing import TYPE_CHECKING, Final, Protocol, TypeAlias
+from typing import Final, Protocol, TypeAlias
 
 from ottla.protocol.messages import streams_group_topology_value as stored
+lazy from ottla.protocol.messages import streams_group_heartbeat_request as sent
 
 Task: TypeAlias = tuple[str, int]
 """A subtopology, and the index of the partitions that the task reads."""
@@ -102,10 +103,6 @@ class Topology:
         for part in self.subtopologies:
             names.update(part.repartition_sinks, (topic.name for topic in part.changelogs))
         return tuple(sorted(names))
-
-
-if TYPE_CHECKING:
-    from ottla.protocol.messages import streams_group_heartbeat_request as sent
 
 
 def topology_from_message(message: sent.Topology | stored.StreamsGroupTopologyValue) -> Topology:

@@ -9,7 +9,7 @@ configured prefix, and the topic must enable dead letters in its own settings.
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.control.requests import NewTopic
 from broker.coordinators.runtime.internal_topic import CREATE_TIMEOUT_MS, TopicCreator
@@ -32,6 +32,8 @@ from ottla.core.levels import Level
 from ottla.core.security.authorization import AccessRules
 from ottla.core.share_letters import Copy
 from ottla.record.batch import shift_timestamps
+lazy from broker.coordinators.runtime.topic_settings import MetadataSource
+lazy from broker.replication.manager import ReplicaManager
 
 COMMIT_WAIT_SECONDS_MAX: Final = 45.0
 """How long an append waits for its commit. A retry would create duplicates. The wait is therefore
@@ -149,11 +151,6 @@ async def create_topic(
         if result.code is not ErrorCode.INVALID_TOPIC_EXCEPTION:
             raise ProtocolError(result.code, f"'{name}' could not be created: {result.message}")
     raise DeadLetterNotAllowed(result.message)
-
-
-if TYPE_CHECKING:
-    from broker.coordinators.runtime.topic_settings import MetadataSource
-    from broker.replication.manager import ReplicaManager
 
 
 async def append_dead_letters(

@@ -11,7 +11,7 @@ import asyncio
 import logging
 from collections import deque
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from broker.generated.shares_pb2 import DeadLetterBatch
 from broker.rpc.links import InterBrokerTransport, call_with_idle_timeout
@@ -37,18 +37,16 @@ from ottla.core.share_letters import Copy
 from storage.log.expiry import retention_start_ms
 from storage.log.retention import RetentionLimits
 from storage.lookups import run_lookup
-
-if TYPE_CHECKING:
-    from broker.coordinators.runtime.internal_topic import TopicCreator
-    from broker.coordinators.runtime.topic_settings import MetadataSource
-    from broker.replication.manager import ReplicaManager
-    from broker.shares.delivery.settings import DeadLetterSettings
-    from broker.shares.state.interfaces import DeadLetterCause, SharePartitionKey
-    from controller.metadata.state import TopicMetadata
-    from ottla.core.clock import Clock
-    from ottla.core.security.authorization import AccessRules
-    from storage.log.log import Log
-    from storage.segments.slices import LogSlice
+lazy from broker.coordinators.runtime.internal_topic import TopicCreator
+lazy from broker.coordinators.runtime.topic_settings import MetadataSource
+lazy from broker.replication.manager import ReplicaManager
+lazy from broker.shares.delivery.settings import DeadLetterSettings
+lazy from broker.shares.state.interfaces import DeadLetterCause, SharePartitionKey
+lazy from controller.metadata.state import TopicMetadata
+lazy from ottla.core.clock import Clock
+lazy from ottla.core.security.authorization import AccessRules
+lazy from storage.log.log import Log
+lazy from storage.segments.slices import LogSlice
 
 logger = logging.getLogger(__name__)
 

@@ -28,6 +28,7 @@ from ottla.app.errors import reason
 from ottla.core.backoff import Backoff
 from ottla.core.errors import ConfigError, OttlaError
 from ottla.core.rate_limited_log import RateLimitedLogger
+lazy from ottla.client.administration.registry_address import NoRegistryError
 
 logger = logging.getLogger("ottla.app")
 
@@ -219,7 +220,6 @@ class SchemaRegistry:
         if self._connection is None or not (self._is_open and self.is_of_cluster):
             return
         from ottla.app.codecs.cluster_registry import address_of, security_of
-        from ottla.client.administration.registry_address import NoRegistryError
 
         connection = self._connection()
         security = security_of(connection)

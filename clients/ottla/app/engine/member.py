@@ -39,6 +39,7 @@ from ottla.app.listener import Listener
 from ottla.app.stalls import FROZEN_SECONDS, STALL_SECONDS, NeedsRestart, Stalls
 from ottla.app.topics import create_missing_topics
 from ottla.core.errors import OttlaError
+lazy from ottla.app.engine.departure import leave_group
 
 logger = logging.getLogger("ottla.app")
 
@@ -287,8 +288,6 @@ class Member:
 
     async def leave_through_bootstrap(self) -> None:
         """Leave the group after `close`, if the consumer has not reached the coordinator."""
-        from ottla.app.engine.departure import leave_group  # a slow import that few apps need
-
         if self._member_id:
             await asyncio.to_thread(leave_group, self._settings, self._member_id)
 

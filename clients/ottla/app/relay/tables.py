@@ -43,7 +43,7 @@ from ottla.app.outputs import TimedHeaders
 from ottla.app.records import HeaderList, Headers, Key, header_list, key_bytes
 from ottla.app.telemetry import configured_tracer
 
-if TYPE_CHECKING:
+if TYPE_CHECKING:  # `dataclass` would resolve a lazy name
     from ottla.app.application import App
 
 EVENTS: Final = "ottla_outbox"

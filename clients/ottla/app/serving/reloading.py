@@ -78,7 +78,7 @@ def follow_reloader() -> bool:
 def _watch_changes(folder: Path, stop: threading.Event) -> Iterator[list[Path]]:
     """Yield a list of the changed source files every `_POLL_MS`. The list is often empty."""
     try:
-        import watchfiles
+        import watchfiles  # noqa: PLC0415
     except ModuleNotFoundError:
         raise OttlaError(f"--reload needs watchfiles: {install_command('app')}") from None
     try:

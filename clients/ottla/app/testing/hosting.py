@@ -15,7 +15,7 @@ import threading
 from collections.abc import Callable, Coroutine, Iterator
 from concurrent.futures import Future, wait
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from ottla.app.codecs import SchemaRegistry
 from ottla.app.connection import Connection
@@ -33,9 +33,7 @@ from ottla.client.settings import redirects
 from ottla.core.errors import OttlaError
 from ottla.testing.redirection import redirect_apps
 from ottla.tools.local.control import EXEMPT_CLIENT_ID
-
-if TYPE_CHECKING:
-    from ottla.testing import Cluster
+lazy from ottla.testing import Cluster
 
 _STOP_SECONDS: Final = 5.0
 _COROUTINE_TIMEOUT_SECONDS: Final = 30.0

@@ -10,7 +10,7 @@ import threading
 import time
 from collections.abc import Callable, Iterable
 from dataclasses import replace
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from ottla.app.listener import Listener
 from ottla.app.queues.jobs import retry_topic
@@ -23,9 +23,7 @@ from ottla.client.model import NewTopic, OffsetSpec
 from ottla.client.options import ClientOptions, ignore
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.tools.local.control import EXEMPT_CLIENT_ID
-
-if TYPE_CHECKING:
-    from ottla.testing import Cluster
+lazy from ottla.testing import Cluster
 
 POLL_SECONDS: Final = 0.02
 _REQUEST_SECONDS_MAX: Final = 15.0

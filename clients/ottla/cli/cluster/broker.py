@@ -9,7 +9,7 @@ A *demoted* broker still replicates, but leads a partition only if no other in-s
 from __future__ import annotations
 
 from dataclasses import asdict
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 import typer
 
@@ -21,20 +21,20 @@ from ottla.cli.options.common import BootstrapOption, JsonOption
 from ottla.cli.options.names import NamesOption, print_names
 from ottla.cli.options.safeguards import DryRunOption, ExecuteOption, is_executed
 from ottla.cli.terminal.output import note, print_json, print_table, say, suggest
+lazy from ottla.cli.moves.cluster_layout import ClusterLayout, layout_of
+lazy from ottla.client.connections.connection import Address
 lazy from ottla.client.inspection.activity import activity_of
 lazy from ottla.client.inspection.broker_calls import registered_broker_ids
+lazy from ottla.client.inspection.demotion import demoted_brokers, set_demoted
 lazy from ottla.client.inspection.disk_forecasts import (
     disk_forecasts,
     forecast_text,
     most_urgent,
     topics_on_disks,
 )
+lazy from ottla.client.model import PartitionDescription
 lazy from ottla.core.text.units import bytes_text
 lazy from ottla.protocol.calls.activity import DiskForecast
-
-if TYPE_CHECKING:
-    from ottla.cli.moves.cluster_layout import ClusterLayout
-    from ottla.client.model import PartitionDescription
 
 SHOWN_TOPICS_MAX: Final = 10
 SHOWN_PARTITIONS_MAX: Final = 20
@@ -66,10 +66,6 @@ def list_brokers(
 
       ottla broker list
     """
-    from ottla.cli.moves.cluster_layout import layout_of
-    from ottla.client.connections.connection import Address
-    from ottla.client.inspection.demotion import demoted_brokers
-
     with common.admin(bootstrap) as admin:
         layout = layout_of(admin)
         demoted = demoted_brokers(admin, layout.live_ids)
@@ -156,9 +152,6 @@ def describe(
 
       ottla broker describe 2
     """
-    from ottla.cli.moves.cluster_layout import layout_of
-    from ottla.client.inspection.demotion import demoted_brokers
-
     with common.admin(bootstrap) as admin:
         layout = layout_of(admin)
         (broker,) = layout.planner_brokers([broker_id])
@@ -303,8 +296,6 @@ def _set_demoted(
     broker_id: int, bootstrap: str | None, *, demoted: bool, execute: bool, json_output: bool
 ) -> None:
     """Demote or promote a broker, and show the partitions that it leads afterwards."""
-    from ottla.client.inspection.demotion import demoted_brokers, set_demoted
-
     with common.admin(bootstrap) as admin:
         set_demoted(admin, broker_id, demoted=demoted, validate_only=not execute)
         in_sync_partitions = {

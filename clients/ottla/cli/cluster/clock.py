@@ -11,7 +11,7 @@ import contextlib
 from collections.abc import Iterator
 from dataclasses import asdict
 from time import sleep
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import typer
 
@@ -31,10 +31,8 @@ from ottla.core.errors import OttlaError
 from ottla.core.health.problems import named
 from ottla.core.text.positions import time_text
 from ottla.core.text.units import offset_text
-
-if TYPE_CHECKING:
-    from ottla.client.admin import Admin
-    from ottla.client.inspection.expiry import Expiry
+lazy from ottla.client.admin import Admin
+lazy from ottla.client.inspection.expiry import Expiry, expiry_at
 
 _TOPICS_SHOWN_MAX: Final = 20
 _POLLS_MAX: Final = 75
@@ -56,8 +54,6 @@ def confirm(
     If that clock is wrong, this deletes records too early. The command first lists what expires.
     '--dry-run' shows only that list and the clock's time.
     """
-    from ottla.client.inspection.expiry import Expiry, expiry_at
-
     executed = is_executed(dry_run, execute, by_default=True)
     with common.admin(bootstrap) as admin:
         # With `validate_only`, the call only reads the cluster's time and the unconfirmed jump.

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import time
 from dataclasses import asdict
-from typing import TYPE_CHECKING, Annotated, Final
+from typing import Annotated, Final
 
 import typer
 
@@ -16,10 +16,11 @@ from ottla.cli.options import common
 from ottla.cli.options.common import BootstrapOption, JsonOption
 from ottla.cli.options.units import seconds
 from ottla.cli.terminal.output import note, print_json, say
-
-if TYPE_CHECKING:
-    from ottla.client.admin import Admin
-    from ottla.core.health.ok_to_stop import Obstacle
+lazy from ottla.client.admin import Admin
+lazy from ottla.client.errors import DeadlineError, NoClusterError
+lazy from ottla.client.inspection.stopping import find_obstacles
+lazy from ottla.core.health.ok_to_stop import VOTER_SILENT_MS_MAX, Obstacle
+lazy from ottla.core.health.steps import Action, manual_step
 
 _REQUEST_SECONDS_MAX: Final = 10.0
 
@@ -56,8 +57,6 @@ def ok_to_stop(
 
       ottla broker ok-to-stop 2 --wait 10m
     """
-    from ottla.core.health.ok_to_stop import VOTER_SILENT_MS_MAX
-
     deadline_s = time.monotonic() + wait
     is_ok, shown_reason = False, ""
     with common.admin(bootstrap, _REQUEST_SECONDS_MAX) as admin:
@@ -99,11 +98,6 @@ def _reasons_not_to_stop(admin: Admin, node_id: int) -> list[Obstacle]:
 
     If the cluster does not respond, as during an election, that error is returned as a reason.
     """
-    from ottla.client.errors import DeadlineError, NoClusterError
-    from ottla.client.inspection.stopping import find_obstacles
-    from ottla.core.health.ok_to_stop import Obstacle
-    from ottla.core.health.steps import Action, manual_step
-
     try:
         return find_obstacles(admin, node_id)
     except (DeadlineError, NoClusterError) as error:

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 
 import typer
 
@@ -24,9 +24,12 @@ from ottla.cli.options.safeguards import (
 from ottla.cli.options.units import seconds
 from ottla.cli.terminal.output import note, print_json, print_table, say
 from ottla.core.errors import ErrorCode, OttlaError, ProtocolError
-
-if TYPE_CHECKING:
-    from ottla.client.model import QuorumDescription, QuorumReplica
+lazy from ottla.client.errors import DeadlineError
+lazy from ottla.client.inspection.stopping import voter_states
+lazy from ottla.client.model import QuorumDescription, QuorumReplica
+lazy from ottla.core.health.ok_to_stop import VOTER_SILENT_MS_MAX
+lazy from ottla.core.health.voter_removal import voter_removal_refusal
+lazy from ottla.core.identifiers import uuid_from_text, uuid_text
 
 app = typer.Typer(no_args_is_help=True)
 
@@ -199,8 +202,6 @@ def _warn_if_unfinished(change: str) -> Iterator[None]:
 
     The request cannot be withdrawn, so the change may still take effect.
     """
-    from ottla.client.errors import DeadlineError
-
     try:
         yield
     except KeyboardInterrupt, DeadlineError:
@@ -218,9 +219,6 @@ def _removal_warning(
 
     The list is empty if the node is not a healthy voter, or does not have this directory id.
     """
-    from ottla.client.inspection.stopping import voter_states
-    from ottla.core.identifiers import uuid_text
-
     healthy_ids = {state.node_id for state in voter_states(description) if state.is_current}
     if node_id not in healthy_ids:
         return []
@@ -280,10 +278,6 @@ def _check_majority_remains(description: QuorumDescription, node_id: int) -> Non
 
     The quorum's leader would refuse the removal with the same error.
     """
-    from ottla.client.inspection.stopping import voter_states
-    from ottla.core.health.ok_to_stop import VOTER_SILENT_MS_MAX
-    from ottla.core.health.voter_removal import voter_removal_refusal
-
     silent_ids = {
         state.node_id
         for state in voter_states(description)
@@ -301,8 +295,6 @@ def _voter_ids_text(description: QuorumDescription) -> str:
 
 
 def _parse_directory_id(text: str) -> bytes:
-    from ottla.core.identifiers import uuid_from_text
-
     try:
         return uuid_from_text(text)
     except ValueError:
@@ -326,8 +318,6 @@ def _replica_role(replica: QuorumReplica, description: QuorumDescription) -> str
 
 
 def _replica_cells(replica: QuorumReplica) -> tuple[str, str, str]:
-    from ottla.core.identifiers import uuid_text
-
     return (
         "?" if replica.log_end_offset is None else str(replica.log_end_offset),
         "?" if replica.lag is None else str(replica.lag),
@@ -346,8 +336,6 @@ def _quorum_json(description: QuorumDescription) -> dict[str, Any]:
 
 
 def _replica_json(replica: QuorumReplica, description: QuorumDescription) -> dict[str, Any]:
-    from ottla.core.identifiers import uuid_text
-
     return {
         "node": replica.node_id,
         "directory_id": None if replica.directory_id is None else uuid_text(replica.directory_id),

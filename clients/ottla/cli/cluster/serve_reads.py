@@ -19,6 +19,8 @@ from ottla.cli.options.safeguards import (
 )
 from ottla.cli.terminal.output import print_json, say
 from ottla.client.settings.target import find_target
+lazy from ottla.client.administration import isolation
+lazy from ottla.tools.local.isolation import check_others_are_down
 
 
 def serve_reads(
@@ -40,9 +42,6 @@ def serve_reads(
 
       ottla broker serve-reads 1 --bootstrap kafka-1:9092
     """
-    from ottla.client.administration import isolation
-    from ottla.tools.local.isolation import check_others_are_down
-
     executed = is_executed(dry_run, execute, by_default=True)
     target = find_target(bootstrap)
     options = common.client_options(security=target.security)

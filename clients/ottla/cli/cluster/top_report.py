@@ -11,20 +11,22 @@ from typing import TYPE_CHECKING, Final
 
 from ottla.client.errors import AuthenticationError, sentence
 from ottla.core.errors import ErrorCode, OttlaError, ProtocolError
-lazy from ottla.client.inspection.activity import describe_activity
+lazy from ottla.client.admin import Admin
+lazy from ottla.client.consuming.fetcher import ConsumerRecord
+lazy from ottla.client.inspection.activity import (
+    PartitionActivity,
+    TopicActivity,
+    describe_activity,
+)
 lazy from ottla.client.inspection.clients import busiest_clients
 lazy from ottla.client.model import IsolationLevel
-lazy from ottla.protocol.calls.clients import REPORTED_CLIENTS_MAX
-lazy from ottla.tools.search.hot_keys import SAMPLE_RECORDS, sample_keys
+lazy from ottla.protocol.calls.clients import REPORTED_CLIENTS_MAX, ClientRow
+lazy from ottla.tools.search import Shown
+lazy from ottla.tools.search.hot_keys import SAMPLE_RECORDS, KeyShare, sample_keys
 lazy from ottla.tools.search.topic_log import TopicLog
 
-if TYPE_CHECKING:
-    from ottla.client.admin import Admin
-    from ottla.client.consuming.fetcher import ConsumerRecord
-    from ottla.client.inspection.activity import PartitionActivity, TopicActivity
-    from ottla.protocol.calls.clients import ClientRow
-    from ottla.tools.search import Shown
-    from ottla.tools.search.hot_keys import KeySample, KeyShare
+if TYPE_CHECKING:  # `dataclass` would resolve a lazy name
+    from ottla.tools.search.hot_keys import KeySample
 
 _SAMPLE_SECONDS: Final = 10
 """A sample of keys reaches about this far back, so that it matches the brokers' rates."""

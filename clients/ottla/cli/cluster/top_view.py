@@ -7,19 +7,17 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import asdict
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from ottla.cli.terminal.fitted_table import shorten, table_lines, width_of
 from ottla.cli.terminal.output import visible
 from ottla.core.text.units import bytes_text
+lazy from ottla.cli.cluster.top_report import TopReport
+lazy from ottla.client.inspection.activity import PartitionActivity, TopicActivity
+lazy from ottla.protocol.calls.clients import ClientRow
 lazy from ottla.record.json_format import bytes_field
-
-if TYPE_CHECKING:
-    from ottla.cli.cluster.top_report import TopReport
-    from ottla.client.inspection.activity import PartitionActivity, TopicActivity
-    from ottla.protocol.calls.clients import ClientRow
-    from ottla.tools.search import Shown
-    from ottla.tools.search.hot_keys import KeySample, KeyShare
+lazy from ottla.tools.search import Shown
+lazy from ottla.tools.search.hot_keys import KeySample, KeyShare
 
 _CLIENT_FIGURES: Final = (
     "#CONN",

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
 import typer
 
@@ -19,11 +18,9 @@ from ottla.cli.options.safeguards import DryRunOption, ExecuteOption, is_execute
 from ottla.cli.terminal.output import print_json, print_table, say, suggest
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.levels import Level
-
-if TYPE_CHECKING:
-    from ottla.client.admin import Admin
-    from ottla.client.administration.features import BrokerLevels, NodeLevels
-    from ottla.client.model import QuorumReplica
+lazy from ottla.client.admin import Admin
+lazy from ottla.client.administration.features import BrokerLevels, NodeLevels
+lazy from ottla.client.model import QuorumReplica
 
 app = typer.Typer(no_args_is_help=True)
 

@@ -7,7 +7,7 @@ pursues by itself. A broker's `Holdings` list the data that it still stores.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -17,10 +17,10 @@ from ottla.cli.options.common import BootstrapOption, JsonOption
 from ottla.cli.options.safeguards import DryRunOption, ExecuteOption, is_executed
 from ottla.cli.terminal.output import note, print_json, say, visible
 from ottla.core.errors import ConfigError
-
-if TYPE_CHECKING:
-    from ottla.client.admin import Admin
-    from ottla.protocol.calls.moves import Holdings
+lazy from ottla.cli.moves.goals import require_goal_support, run_goal
+lazy from ottla.client.admin import Admin
+lazy from ottla.core.health.problems import named
+lazy from ottla.protocol.calls.moves import Goal, Holdings
 
 BrokerArgument = Annotated[int, typer.Argument(metavar="BROKER", min=0, help="Id of the broker.")]
 
@@ -128,8 +128,6 @@ def unregister(
 
       ottla broker unregister 3
     """
-    from ottla.core.health.problems import named
-
     execute = is_executed(dry_run, execute, by_default=True)
     with common.admin(bootstrap) as admin:
         holdings = admin.broker_holdings(broker_id)
@@ -170,9 +168,6 @@ def _move_replicas(
 
     `rate` is the throttle in bytes per second, or None for no throttle.
     """
-    from ottla.cli.moves.goals import require_goal_support, run_goal
-    from ottla.protocol.calls.moves import Goal
-
     require_goal_support(admin)
     if kind != "fill":
         holdings = admin.broker_holdings(broker_id)
@@ -195,8 +190,6 @@ def _warn_of_diverged_folders(broker_id: int, holdings: Holdings) -> None:
 
 
 def _warn_of_deleted_topics(broker_id: int, holdings: Holdings) -> None:
-    from ottla.core.health.problems import named
-
     if holdings.deleted_topics:
         names = named("deleted topic", holdings.deleted_topics)
         note(

@@ -16,12 +16,15 @@ import typer
 
 from ottla.cli.terminal.output import note
 from ottla.core.errors import ConfigError, ErrorCode, OttlaError, ProtocolError
+lazy from ottla.client.admin import Admin
+lazy from ottla.client.inspection.demotion import brokers_with_flag
+lazy from ottla.client.model import BrokerDescription, TopicDescription
+lazy from ottla.client.reassignments import LogDirectoryDescription, OngoingReassignment
+lazy from ottla.core.configs.broker_configs import DRAINED
+lazy from ottla.core.reassignment.planner import Broker, Change, PartitionPlace, Wishes, plan
+lazy from ottla.core.reassignment.progress import bytes_of
 
-if TYPE_CHECKING:
-    from ottla.client.admin import Admin
-    from ottla.client.model import BrokerDescription, TopicDescription
-    from ottla.client.reassignments import LogDirectoryDescription, OngoingReassignment
-    from ottla.core.reassignment.planner import Broker, Change, PartitionPlace, Wishes
+if TYPE_CHECKING:  # `dataclass` would resolve a lazy name
     from ottla.core.reassignment.progress import Sizes
 
 
@@ -54,9 +57,6 @@ class ClusterLayout:
         A partition that is being reassigned is returned with its target replicas, not its current
         ones.
         """
-        from ottla.core.reassignment.planner import PartitionPlace
-        from ottla.core.reassignment.progress import bytes_of
-
         unknown_topics = set(topics).difference(topic.name for topic in self.topics)
         if unknown_topics:
             raise ConfigError(f"there is no topic '{min(unknown_topics)}'")
@@ -77,8 +77,6 @@ class ClusterLayout:
 
     def planner_brokers(self, ids: Collection[int]) -> list[Broker]:
         """Return the brokers with these ids. Raises ConfigError if one of them is not live."""
-        from ottla.core.reassignment.planner import Broker
-
         live_brokers = {broker.broker_id: broker for broker in self.brokers}
         missing_ids = [broker_id for broker_id in ids if broker_id not in live_brokers]
         if missing_ids:
@@ -96,8 +94,6 @@ class ClusterLayout:
 
         The bytes that running reassignments still have to copy to the broker are subtracted.
         """
-        from ottla.core.reassignment.progress import bytes_of
-
         if broker_id not in self.free_bytes:
             return None
         incoming_bytes = sum(
@@ -121,9 +117,6 @@ class ClusterLayout:
 
 def layout_of(admin: Admin) -> ClusterLayout:
     """Request the current state from the cluster."""
-    from ottla.client.inspection.demotion import brokers_with_flag
-    from ottla.core.configs.broker_configs import DRAINED
-
     cluster_description = admin.describe_cluster()
     live_brokers = tuple(broker for broker in cluster_description.brokers if not broker.fenced)
     live_ids = [broker.broker_id for broker in live_brokers]
@@ -227,8 +220,6 @@ def plan_for(
 
     An empty `topics` selects all topics. `wishes` contains the planner's options.
     """
-    from ottla.core.reassignment.planner import plan
-
     for broker_id in sorted(places.drained.intersection(ids)):
         note(f"Broker {broker_id} receives nothing until 'ottla broker fill {broker_id}'.")
     for broker_id in sorted(places.cordoned.intersection(ids)):

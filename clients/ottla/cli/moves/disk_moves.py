@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import PurePosixPath
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from ottla.cli.moves.cluster_layout import ANSWER_MS_MAX
 from ottla.cli.terminal.output import note, print_table, say, suggest
@@ -17,10 +17,9 @@ from ottla.core.errors import ConfigError, OttlaError, ProtocolError
 from ottla.core.health.problems import PROBLEMS_SETTING, ProblemKind, decode_problems, named
 from ottla.core.health.remedies import broker_list_text
 from ottla.core.text.units import bytes_text
-
-if TYPE_CHECKING:
-    from ottla.client.admin import Admin
-    from ottla.client.reassignments import LogDirectoryDescription
+lazy from ottla.client.admin import Admin
+lazy from ottla.client.configs import ConfigResource, ResourceKind
+lazy from ottla.client.reassignments import LogDirectoryDescription
 
 UNRESPONSIVE_BROKERS_MAX: Final = 2
 """After this many brokers have not responded, the remaining ones are not asked."""
@@ -104,8 +103,6 @@ class DiskLimits:
 
 def read_disk_limits(admin: Admin, broker_id: int) -> DiskLimits:
     """Return a broker's limits. There are none if the user may not read its settings."""
-    from ottla.client.configs import ConfigResource, ResourceKind
-
     resource = ConfigResource(ResourceKind.BROKER, str(broker_id))
 
     def read(name: str) -> str | None:

@@ -10,12 +10,9 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Collection
-from typing import TYPE_CHECKING
 
 from ottla.cli.moves.cluster_layout import layout_of
-
-if TYPE_CHECKING:
-    from ottla.client import Admin
+lazy from ottla.client import Admin
 
 
 def targets_with_empty_replica(

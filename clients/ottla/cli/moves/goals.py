@@ -8,17 +8,15 @@ from __future__ import annotations
 
 import time
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from ottla.cli.moves.move_progress import MoveError, move_progress
 from ottla.cli.moves.plan_output import plan_json, show_done, show_plan
 from ottla.cli.terminal.output import print_json, suggest
 from ottla.core.levels import Level
 from ottla.protocol.calls.moves import Goal, GoalStatus
-
-if TYPE_CHECKING:
-    from ottla.client.admin import Admin
-    from ottla.core.reassignment.planner import Change
+lazy from ottla.client.admin import Admin
+lazy from ottla.core.reassignment.planner import Change
 
 POLL_SECONDS: Final = 0.5
 

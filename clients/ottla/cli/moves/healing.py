@@ -16,6 +16,8 @@ from ottla.cli.options.common import BootstrapOption, JsonOption
 from ottla.cli.options.safeguards import DryRunOption, ExecuteOption, is_executed
 from ottla.cli.terminal.output import fail, print_json, print_table, say, suggest, visible
 from ottla.core.text.units import bytes_text
+lazy from ottla.client.inspection.demotion import set_flag
+lazy from ottla.core.configs.broker_configs import HEALING_PAUSED
 
 app = typer.Typer(
     no_args_is_help=True, help="Show or pause the moves that the cluster makes by itself."
@@ -98,9 +100,6 @@ def resume(
 
 
 def _set_paused(bootstrap: str | None, *, paused: bool, executed: bool, json_output: bool) -> None:
-    from ottla.client.inspection.demotion import set_flag
-    from ottla.core.configs.broker_configs import HEALING_PAUSED
-
     with common.admin(bootstrap) as admin:
         set_flag(admin, None, HEALING_PAUSED, is_set=paused, validate_only=not executed)
     if json_output:

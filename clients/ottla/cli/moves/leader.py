@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import contextlib
 from dataclasses import replace
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -22,10 +22,11 @@ from ottla.cli.options.safeguards import DryRunOption, ExecuteOption, is_execute
 from ottla.cli.terminal.output import print_json, print_table, say, suggest
 from ottla.core.errors import ErrorCode, OttlaError, ProtocolError
 from ottla.core.health.problems import named
-
-if TYPE_CHECKING:
-    from ottla.client import Admin
-    from ottla.client.model import PartitionDescription
+lazy from ottla.client import Admin
+lazy from ottla.client.administration.hidden import has_hidden_topics
+lazy from ottla.client.configs import ConfigResource, ResourceKind
+lazy from ottla.client.inspection.demotion import demoted_brokers
+lazy from ottla.client.model import PartitionDescription
 
 app = typer.Typer(no_args_is_help=True)
 
@@ -211,9 +212,6 @@ def _preview_elections(
 
     Kafka's ElectLeaders request has no dry run, so the result is predicted from the metadata.
     """
-    from ottla.client.administration.hidden import has_hidden_topics
-    from ottla.client.inspection.demotion import demoted_brokers
-
     with common.admin(bootstrap) as admin:
         if not topics and has_hidden_topics(admin.cluster):
             raise OttlaError(
@@ -309,7 +307,6 @@ def _topics_restored_from_archive(admin: Admin, topics: set[str]) -> tuple[set[s
 
     The second result is a note about the archive for the user, or "".
     """
-    from ottla.client.configs import ConfigResource, ResourceKind
 
     def is_archived(topic: str) -> bool:
         if topic in ("__consumer_offsets", "__share_group_state", "_schemas"):

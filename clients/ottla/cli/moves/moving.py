@@ -10,16 +10,14 @@ A `Copying` describes one move: its partition, the replicas that it adds, and th
 from __future__ import annotations
 
 import time
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from ottla.cli.moves.cluster_layout import latest_sizes
 from ottla.cli.moves.move_progress import MoveError, move_progress
 from ottla.core.health.problems import named
 from ottla.core.reassignment.progress import Copying, Measure
-
-if TYPE_CHECKING:
-    from ottla.client.admin import Admin
-    from ottla.core.reassignment.plan_file import Targets
+lazy from ottla.client.admin import Admin
+lazy from ottla.core.reassignment.plan_file import Targets
 
 POLL_SECONDS: Final = 0.5
 LAST_LOOKS_MAX: Final = 10

@@ -3,14 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from ottla.cli.terminal.backup_view import counted
 from ottla.cli.terminal.output import print_json, print_table, say
 from ottla.core.text.units import bytes_text
-
-if TYPE_CHECKING:
-    from ottla.core.reassignment.planner import Change
+lazy from ottla.core.reassignment.planner import Change
 
 
 def ids_text(ids: Sequence[int]) -> str:

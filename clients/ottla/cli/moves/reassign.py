@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -30,12 +30,33 @@ from ottla.cli.options.safeguards import (
 from ottla.cli.terminal.output import note, print_json, print_table, say, suggest, visible
 from ottla.core.errors import ConfigError, ProtocolError
 from ottla.core.text.units import bytes_text, exact_bytes_text
+lazy from ottla.cli.moves.cluster_layout import (
+    check_all_topics_visible,
+    layout_of,
+    parse_ids,
+    plan_for,
+)
+lazy from ottla.cli.moves.disk_moves import (
+    DiskLimits,
+    note_disk_moves,
+    read_broker_logs,
+    read_disk_limits,
+    select_disk_moves,
+    show_disk_moves,
+)
+lazy from ottla.cli.moves.goals import require_goal_support, run_goal
+lazy from ottla.cli.moves.move_progress import waiting_and_blocked_lines
+lazy from ottla.cli.moves.moving import carry_out
+lazy from ottla.client.admin import Admin
 lazy from ottla.client.inspection.plan_basis import unchanged_topics
-
-if TYPE_CHECKING:
-    from ottla.client.admin import Admin
-    from ottla.client.reassignments import OngoingReassignment
-    from ottla.protocol.calls.moves import Goal, MoveStatus
+lazy from ottla.client.reassignments import OngoingReassignment
+lazy from ottla.core.health.problems import named
+lazy from ottla.core.reassignment.plan_file import parse_plan, plan_text
+lazy from ottla.core.reassignment.planner import Wishes
+lazy from ottla.core.reassignment.progress import Copying, copied
+lazy from ottla.core.text.text_files import read_text_file
+lazy from ottla.core.text.units import parse_rate
+lazy from ottla.protocol.calls.moves import Goal, MoveStatus
 
 app = typer.Typer(no_args_is_help=True)
 
@@ -89,9 +110,6 @@ def rebalance(
 
       ottla reassign rebalance --throttle 50MB/s
     """
-    from ottla.cli.moves.goals import require_goal_support, run_goal
-    from ottla.protocol.calls.moves import Goal
-
     dry_run = not is_executed(dry_run, execute, by_default=True)
     rate = parse_throttle(throttle)
     with common.admin(bootstrap) as admin:
@@ -152,15 +170,6 @@ def plan(
 
       ottla reassign plan --drain 3 --out plan.json
     """
-    from ottla.cli.moves.cluster_layout import (
-        check_all_topics_visible,
-        layout_of,
-        parse_ids,
-        plan_for,
-    )
-    from ottla.core.reassignment.plan_file import plan_text
-    from ottla.core.reassignment.planner import Wishes
-
     named_ids = None if brokers is None else parse_ids(brokers, "--brokers")
     with common.admin(bootstrap) as admin:
         layout = layout_of(admin)
@@ -211,11 +220,6 @@ def apply(
 
       ottla reassign apply plan.json --throttle 50MB/s
     """
-    from ottla.cli.moves.goals import require_goal_support
-    from ottla.core.health.problems import named
-    from ottla.core.reassignment.plan_file import parse_plan
-    from ottla.core.text.text_files import read_text_file
-
     execute = is_executed(dry_run, execute, by_default=True)
     targets = parse_plan(read_text_file(file))
     rate = parse_throttle(throttle)
@@ -252,8 +256,6 @@ def run_plan(
     json_output: bool,
 ) -> None:
     """Apply a plan and print the result."""
-    from ottla.cli.moves.moving import carry_out
-
     rate = parse_throttle(throttle)
     with common.admin(bootstrap) as admin:
         moved_bytes = carry_out(admin, targets, rate) if targets else 0
@@ -261,8 +263,6 @@ def run_plan(
 
 
 def parse_throttle(text: str | None) -> int | None:
-    from ottla.core.text.units import parse_rate
-
     if text is None:
         return None
     rate = parse_rate(text)
@@ -281,9 +281,6 @@ def status(bootstrap: BootstrapOption = None, json_output: JsonOption = False) -
 
       ottla reassign status
     """
-    from ottla.cli.moves.disk_moves import note_disk_moves, read_broker_logs, show_disk_moves
-    from ottla.core.reassignment.progress import Copying, copied
-
     with common.admin(bootstrap) as admin:
         ongoing = admin.list_reassignments()
         logs = read_broker_logs(admin)
@@ -354,8 +351,6 @@ def _show_reassignments(rows: Sequence[tuple[OngoingReassignment, int, int]]) ->
 
 
 def _show_goals(move_status: MoveStatus) -> None:
-    from ottla.cli.moves.move_progress import waiting_and_blocked_lines
-
     progresses = [move_status.moves]
     for status in move_status.goals:
         if status.state != "active":
@@ -397,9 +392,6 @@ def cancel(
 
       ottla reassign cancel --topic orders --partition 0
     """
-    from ottla.cli.moves.disk_moves import note_disk_moves, read_broker_logs
-    from ottla.cli.moves.goals import require_goal_support
-
     if indexes and len(topics or ()) != 1:
         raise typer.BadParameter("name the one topic with --topic", param_hint="--partition")
     execute = is_executed(dry_run, execute, by_default=True)
@@ -471,8 +463,6 @@ def _fail_if_refused(refused: Mapping[tuple[str, int], ProtocolError]) -> None:
     The cluster also refuses to cancel a move that has just finished. That counts as a failure too,
     because the partition's replicas have moved.
     """
-    from ottla.core.health.problems import named
-
     if len(refused) > 1:
         note(f"Not cancelled: {named('partition', [f'{t}-{i}' for t, i in refused])}.")
     if refused:
@@ -481,8 +471,6 @@ def _fail_if_refused(refused: Mapping[tuple[str, int], ProtocolError]) -> None:
 
 def _check_moves_stay_cancelled(admin: Admin, partitions: Sequence[tuple[str, int]]) -> None:
     """Raise ConfigError if one of the cancelled moves has started again."""
-    from ottla.core.health.problems import named
-
     cancelled = set(partitions)
     remaining = [
         move for move in admin.list_reassignments() if (move.topic, move.index) in cancelled
@@ -533,9 +521,6 @@ def disks(
 
       ottla reassign disks 1 --cancel
     """
-    from ottla.cli.moves.disk_moves import DiskLimits, read_disk_limits, select_disk_moves
-    from ottla.core.health.problems import named
-
     if indexes and len(topics or ()) != 1:
         raise typer.BadParameter("name the one topic with --topic", param_hint="--partition")
     if not cancel and (target is None or not (source or topics)):
@@ -596,8 +581,6 @@ def give_up(
 
       ottla reassign give-up 3 --topic orders
     """
-    from ottla.cli.moves.goals import require_goal_support
-
     execute = is_executed(dry_run, execute, by_default=False)
     with common.admin(bootstrap) as admin:
         require_goal_support(admin)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from http import HTTPStatus
 from typing import Annotated
+lazy import webbrowser
 
 import typer
 
@@ -14,6 +15,9 @@ from ottla.cli.options.folder import DEFAULT_DATA, DataOption, chosen_cluster, r
 from ottla.cli.terminal.output import say
 from ottla.core.addresses import Address
 from ottla.core.errors import OttlaError
+lazy from ottla.tools.local.health import http_address_of
+lazy from ottla.tools.local.http_get import http_get
+lazy from ottla.tools.local.probes import brokers_seen
 
 _RESPONSE_SECONDS_MAX = 30.0
 """The time-out of the first request. It makes the broker load the console, which is slow on a busy
@@ -38,11 +42,6 @@ def console(
 
       ottla console --no-open
     """
-    import webbrowser
-
-    from ottla.tools.local.health import http_address_of
-    from ottla.tools.local.probes import brokers_seen
-
     cluster, target = chosen_cluster(context, data, bootstrap, only_shows=True)
     if cluster is not None:
         running_bootstrap(cluster)
@@ -72,8 +71,6 @@ def console(
 
 def _why_unavailable(address: str) -> str | None:
     """Return why the broker does not serve the console, or None if it does."""
-    from ottla.tools.local.http_get import http_get
-
     try:
         status, body = http_get(address, "/console", _RESPONSE_SECONDS_MAX)
     except OSError:

@@ -16,7 +16,8 @@ import shlex
 from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
+lazy from concurrent.futures import ThreadPoolExecutor
 
 import typer
 
@@ -40,9 +41,10 @@ from ottla.tools.deploy.plan import (
 )
 from ottla.tools.local.archive import URL_SETTING
 from ottla.tools.local.plan import HTTP_PORT_DISTANCE, INTERNAL_PORT_DISTANCE, RAFT_PORT_DISTANCE
-
-if TYPE_CHECKING:
-    from ottla.tools.deploy.cluster_folder import ClusterFolder
+lazy from ottla.cli.nodes.up import parse_setting
+lazy from ottla.tools.deploy import installing, service
+lazy from ottla.tools.deploy.cluster_folder import ClusterFolder
+lazy from ottla.tools.deploy.machine_folder import MachineFolder
 
 app = typer.Typer(no_args_is_help=True)
 
@@ -137,8 +139,6 @@ def init(
 
       ottla deploy init kafka-1 kafka-2 kafka-3 --archive s3://backups/ottla --env-file s3.env
     """
-    from ottla.cli.nodes.up import parse_setting
-
     names = [*map(parse_host, hosts)]
     if controllers not in (3, 5):
         raise typer.BadParameter("expected 3 or 5", param_hint="--controllers")
@@ -205,9 +205,6 @@ def install(
     if wait_ms is None:
         raise typer.BadParameter(f"expected a time such as 5m, not '{wait}'", param_hint="--wait")
     require_posix("'ottla deploy'")
-    from ottla.tools.deploy import installing
-    from ottla.tools.deploy.machine_folder import MachineFolder
-
     with _translate_file_errors():
         installing.install(MachineFolder.read(folder), ignore or (), wait_ms / 1000, say)
     say(f"Delete the copy in {folder}: it has secrets, and the node does not need it.")
@@ -403,8 +400,6 @@ def uninstall(dry_run: DryRunOption = False, execute: ExecuteOption = False) -> 
     """Stop this machine's node, and delete its service, settings and keys. Its data stays."""
     execute = is_executed(dry_run, execute, by_default=True)
     require_posix("'ottla deploy'")
-    from ottla.tools.deploy import installing
-
     with _translate_file_errors():
         installed = installing.uninstall(execute=execute)
     if installed is None:
@@ -417,8 +412,6 @@ def uninstall(dry_run: DryRunOption = False, execute: ExecuteOption = False) -> 
 @contextlib.contextmanager
 def _open_cluster_folder(path: Path) -> Iterator[ClusterFolder]:
     require_cryptography("'ottla deploy'")
-    from ottla.tools.deploy.cluster_folder import ClusterFolder
-
     with _translate_file_errors():
         folder = ClusterFolder(path, datetime.now(UTC))
         yield folder
@@ -455,14 +448,10 @@ def _check_machine_is_stopped(plan: Plan, machine: Machine, remedy: str) -> None
 
     Revoking the machine's certificate would lock that broker out. `remedy` is the error's advice.
     """
-    from concurrent.futures import ThreadPoolExecutor
-
-    from ottla.tools.deploy.service import accepts_connections
-
     addresses = [plan.address(machine.host, number) for number in range(machine.brokers)]
     # Connect in parallel, because each attempt to reach a dead machine waits for its time-out.
     with ThreadPoolExecutor(len(addresses)) as pool:
-        responses = pool.map(accepts_connections, addresses)
+        responses = pool.map(service.accepts_connections, addresses)
     for node_id, address, responds in zip(machine.broker_ids, addresses, responses, strict=True):
         if responds:
             raise ConfigError(

@@ -9,7 +9,7 @@ leaders and the active controller before and after the kill, and prints what has
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 
 import typer
 
@@ -20,10 +20,9 @@ from ottla.cli.terminal.output import say
 from ottla.cli.terminal.status_view import print_json_line, spinner
 from ottla.core.errors import ConfigError
 from ottla.core.health.problems import named
-
-if TYPE_CHECKING:
-    from ottla.tools.local.cluster import LocalCluster
-    from ottla.tools.local.failover import Leaders
+lazy from ottla.tools.local import failover
+lazy from ottla.tools.local.cluster import LocalCluster, locked
+lazy from ottla.tools.local.failover import Leaders
 
 
 def kill(
@@ -42,9 +41,6 @@ def kill(
 
       ottla kill 2 --data /tmp/one
     """
-    from ottla.tools.local import failover
-    from ottla.tools.local.cluster import LocalCluster, locked
-
     cluster = LocalCluster.load(data)
     if cluster is None:
         raise ConfigError(

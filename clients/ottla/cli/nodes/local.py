@@ -43,6 +43,15 @@ from ottla.cli.terminal.status_view import (
     status_view,
 )
 from ottla.core.errors import OttlaError
+lazy from ottla.client.admin import Admin
+lazy from ottla.client.errors import DeadlineError
+lazy from ottla.tools.local.checklist import lacks_required, with_checklist
+lazy from ottla.tools.local.cluster import locked, require_server
+lazy from ottla.tools.local.doctor import Diagnosis, diagnose, urgent_hints
+lazy from ottla.tools.local.health import observe, observe_for_doctor
+lazy from ottla.tools.local.isolation import explaining_isolation
+lazy from ottla.tools.local.restart import restart as restart_nodes
+lazy from ottla.tools.local.tail import Follower, follow_files
 
 _HELP_PANEL = "Local cluster"
 _EXIT_FAILED = 1
@@ -82,8 +91,6 @@ def down(
 
       ottla down --delete --data /tmp/one
     """
-    from ottla.tools.local.cluster import locked
-
     existing_cluster(data)
     if delete and must_ask(yes):
         line = f"The cluster in {data.absolute()}: all topics with their records, groups and users"
@@ -138,12 +145,6 @@ def status(
 
       ottla status --bootstrap 127.0.0.1:9092 --json
     """
-    from ottla.client.admin import Admin
-    from ottla.client.errors import DeadlineError
-    from ottla.tools.local.doctor import Diagnosis, diagnose
-    from ottla.tools.local.health import observe, observe_for_doctor
-    from ottla.tools.local.isolation import explaining_isolation
-
     cluster, target = chosen_cluster(context, data, bootstrap, only_shows=True)
     if cluster is not None:
         running_bootstrap(cluster)
@@ -198,8 +199,6 @@ def logs(
 
       ottla logs --lines 200
     """
-    from ottla.tools.local.tail import Follower, follow_files
-
     cluster = existing_cluster(data)
     nodes = cluster.plan.nodes if node is None else (cluster.plan.node(node),)
     node_ids = {cluster.log_file(entry.node_id): entry.node_id for entry in nodes}
@@ -254,10 +253,6 @@ def doctor(
 
       ottla doctor --bootstrap broker.example:9092 --http controller.example:9404
     """
-    from ottla.tools.local.checklist import lacks_required, with_checklist
-    from ottla.tools.local.doctor import diagnose, urgent_hints
-    from ottla.tools.local.health import observe_for_doctor
-
     cluster, target = chosen_cluster(context, data, bootstrap, check_address=False, only_shows=True)
     facts = observe_for_doctor(target.bootstrap, cluster, target.security, http or ())
     health = diagnose(facts)
@@ -316,9 +311,6 @@ def restart(
 
       ottla restart 2          node 2 alone
     """
-    from ottla.tools.local.cluster import locked, require_server
-    from ottla.tools.local.restart import restart as restart_nodes
-
     require_server()
     if node is not None:
         existing_cluster(data).plan.node(node)

@@ -17,6 +17,9 @@ from ottla.cli.nodes.up import parse_setting
 from ottla.cli.options.common import JsonOption, SettingsOption
 from ottla.cli.resources.apply import ApplyOption
 from ottla.core.system.operating_system import require_posix
+lazy from ottla.testing import Cluster
+lazy from ottla.testing.json_commands import JsonCommands
+lazy from ottla.tools.local.launcher import shared_launcher
 
 _PARENT_POLL_SECONDS: Final = 0.1
 
@@ -59,14 +62,9 @@ def run_test_cluster(
     parent_pid = os.getppid()
     node_settings = dict(map(parse_setting, settings or []))
 
-    from ottla.tools.local.launcher import shared_launcher
-
     # Start the launcher, the process that starts the nodes, early. It imports the server while this
     # process imports the client.
     shared_launcher()
-
-    from ottla.testing import Cluster
-    from ottla.testing.json_commands import JsonCommands
 
     cluster = Cluster(
         brokers,

@@ -17,7 +17,7 @@ import time
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, NoReturn
+from typing import Annotated, Any, NoReturn
 
 import typer
 
@@ -39,11 +39,33 @@ from ottla.tools.local.archive import (
     change_archive,
     create_archive,
 )
-
-if TYPE_CHECKING:
-    from ottla.client.security import Security
-    from ottla.tools.local.cluster import LocalCluster
-    from ottla.tools.local.plan import ClusterPlan
+lazy from ottla.client.admin import Admin
+lazy from ottla.client.errors import LoginRefusedError
+lazy from ottla.client.security import Security
+lazy from ottla.core.identifiers import random_uuid, uuid_text
+lazy from ottla.core.text.units import parse_duration_ms
+lazy from ottla.tools.local import parent_pipe
+lazy from ottla.tools.local.cluster import LocalCluster, locked, why_refused
+lazy from ottla.tools.local.first_start import left_as_found, missing_folders
+lazy from ottla.tools.local.launcher import shared_launcher
+lazy from ottla.tools.local.leaders import rebalance_leaders
+lazy from ottla.tools.local.lost_voters import add_lost_voters, start_lost_voters
+lazy from ottla.tools.local.monitoring_files import PROMETHEUS_FILE
+lazy from ottla.tools.local.plan import (
+    ADMINISTRATOR,
+    DEFAULT_BROKERS,
+    DEFAULT_PORT,
+    EPHEMERAL_PORT_MIN,
+    HTTP_PORT_DISTANCE,
+    ClusterPlan,
+    grown,
+    moved,
+    plan_ports,
+)
+lazy from ottla.tools.local.probes import brokers_seen_after_login
+lazy from ottla.tools.local.prometheus import is_generated
+lazy from ottla.tools.local.readiness import is_serving
+lazy from ottla.tools.local.secure_files import CLIENTS, PASSWORD_FILE, administrator_password
 
 READY_SECONDS_MAX = 60.0
 ARCHIVE_SECONDS_MAX = 5.0
@@ -176,16 +198,10 @@ def started_cluster(
     `chosen` has the settings of --set, and `of_archive` those of --archive and --archive-lag.
     `unset` has the names of stored settings to remove.
     """
-    from ottla.tools.local.launcher import shared_launcher
-
     require_posix()
     # Start the launcher, the process that starts the nodes, early. It imports the server while this
     # process imports the client.
     shared_launcher()
-
-    from ottla.tools.local import parent_pipe
-    from ottla.tools.local.cluster import locked
-    from ottla.tools.local.first_start import left_as_found, missing_folders
 
     signal.signal(signal.SIGTERM, _raise_interrupt)
     absent_folders = missing_folders(data)
@@ -214,8 +230,6 @@ def started_cluster(
 
 
 def _warn_of_ephemeral_port(port: int | None, brokers: int) -> None:
-    from ottla.tools.local.plan import EPHEMERAL_PORT_MIN, HTTP_PORT_DISTANCE
-
     port_max = EPHEMERAL_PORT_MIN - HTTP_PORT_DISTANCE - brokers
     if port is not None and port > port_max:
         note(
@@ -230,8 +244,6 @@ def _raise_interrupt(*_: object) -> NoReturn:
 
 
 def _archive_settings(archive: str | None, lag: str | None) -> dict[str, str]:
-    from ottla.core.text.units import parse_duration_ms
-
     settings = {} if archive is None else {URL_SETTING: archive_url(archive)}
     if lag is not None:
         lag_ms = parse_duration_ms(lag)
@@ -258,17 +270,6 @@ def _cluster_to_start(
 
     Raises OttlaError if the options do not fit the existing cluster.
     """
-    from ottla.core.identifiers import random_uuid, uuid_text
-    from ottla.tools.local.cluster import LocalCluster
-    from ottla.tools.local.plan import (
-        DEFAULT_BROKERS,
-        DEFAULT_PORT,
-        ClusterPlan,
-        grown,
-        moved,
-        plan_ports,
-    )
-
     cluster = LocalCluster.load(data)
     old_settings = {} if cluster is None else cluster.plan.settings
     kept_settings = _without_settings(old_settings, unset)
@@ -341,10 +342,6 @@ def _without_settings(
 
 def _create_administrator(cluster: LocalCluster) -> None:
     """Start an unsecured cluster briefly, to create the administrator that a secure one needs."""
-    from ottla.client.admin import Admin
-    from ottla.tools.local.plan import ADMINISTRATOR
-    from ottla.tools.local.secure_files import administrator_password
-
     if cluster.running():
         raise OttlaError("some nodes of the cluster run; stop them before you make it secure")
     try:
@@ -363,8 +360,6 @@ def _check_settings(plan: ClusterPlan, data: Path, options: list[str]) -> None:
     `options` lists the command-line options that changed the settings, for the error message. If it
     is empty, nothing is checked.
     """
-    from ottla.tools.local.cluster import why_refused
-
     if options and (reason := why_refused(plan, data)):
         raise typer.BadParameter(reason, param_hint=" or ".join(options))
 
@@ -392,11 +387,6 @@ def _start_nodes(cluster: LocalCluster, *, tied: bool, quiet: bool) -> None:
     If `tied` is true, the nodes stop when this process ends. If the administrator's password was
     changed, the nodes keep running, and the steps that need a login are left out.
     """
-    from ottla.client.errors import LoginRefusedError
-    from ottla.tools.local.leaders import rebalance_leaders
-    from ottla.tools.local.lost_voters import add_lost_voters, start_lost_voters
-    from ottla.tools.local.probes import brokers_seen_after_login
-
     node_ids = {node.node_id for node in cluster.plan.nodes}
     unready_ids = set(node_ids)
     security: Security | None = None
@@ -409,8 +399,6 @@ def _start_nodes(cluster: LocalCluster, *, tied: bool, quiet: bool) -> None:
             address = cluster.plan.address(node_id)
             return brokers_seen_after_login(address, security=security) >= node_ids
         except LoginRefusedError as error:
-            from ottla.tools.local.readiness import is_serving
-
             # A broker that does not serve yet may not know the password yet.
             http_address = cluster.plan.http_address(node_id)
             if not has_run_before or (http_address and not is_serving(http_address)):
@@ -434,8 +422,6 @@ def _start_nodes(cluster: LocalCluster, *, tied: bool, quiet: bool) -> None:
         restored_voter_ids = [] if refusals else add_lost_voters(cluster)
         leaderless = rebalance_leaders(cluster) if is_full_restart and not refusals else []
     if refusals:
-        from ottla.tools.local.secure_files import PASSWORD_FILE
-
         note(
             f"warning: {refusals[0]}. If you have changed the password, write the new one into "
             f"{cluster.directory / PASSWORD_FILE}. 'ottla' logs in with that file, and the next "
@@ -454,8 +440,6 @@ def _warn_if_archive_unwritten(cluster: LocalCluster) -> None:
     The first write is a manifest, the object that lists the archive's contents. A broker starts
     even if the archive's storage rejects it, so a successful start does not show that backups work.
     """
-    from ottla.client import Admin
-
     deadline = time.monotonic() + ARCHIVE_SECONDS_MAX
     with Admin(cluster.plan.bootstrap, security=cluster.security) as admin:
         while time.monotonic() < deadline:
@@ -475,11 +459,6 @@ def _warn_if_archive_unwritten(cluster: LocalCluster) -> None:
 
 
 def _print_ready(cluster: LocalCluster, seconds: float, *, detach: bool) -> None:
-    from ottla.tools.local.monitoring_files import PROMETHEUS_FILE
-    from ottla.tools.local.plan import ADMINISTRATOR
-    from ottla.tools.local.prometheus import is_generated
-    from ottla.tools.local.secure_files import CLIENTS, PASSWORD_FILE
-
     count = len(cluster.plan.nodes)
     noun = "broker is" if count == 1 else "brokers are"
     console().print(f"[green]✓[/green] {count} {noun} ready after {seconds:.1f} s.")

@@ -10,14 +10,14 @@ import contextlib
 import signal
 import sys
 import time
-from typing import TYPE_CHECKING
+
+lazy from rich.live import Live
 
 from ottla.cli.terminal.status_view import console, spinner, status_view
 from ottla.core.errors import OttlaError
-
-if TYPE_CHECKING:
-    from ottla.tools.local.cluster import LocalCluster
-    from ottla.tools.local.health import ClusterStatus
+lazy from ottla.client.admin import Admin
+lazy from ottla.tools.local.cluster import LocalCluster, locked
+lazy from ottla.tools.local.health import ClusterStatus, observe
 
 REFRESH_SECONDS = 1.0
 LOCK_SECONDS_MAX = 10.0
@@ -59,8 +59,6 @@ def _is_running_or_restarting(cluster: LocalCluster) -> bool:
     A command such as `ottla restart` holds the lock on the cluster's folder while it works. If no
     node runs and that lock is taken, the cluster therefore counts as restarting.
     """
-    from ottla.tools.local.cluster import locked
-
     if cluster.running():
         return True
     if not cluster.exists_in(cluster.directory):
@@ -75,8 +73,6 @@ def _is_running_or_restarting(cluster: LocalCluster) -> bool:
 
 def _stop_nodes(cluster: LocalCluster) -> bool:
     """Stop the running nodes. Return whether all stopped cleanly."""
-    from ottla.tools.local.cluster import locked
-
     if not cluster.exists_in(cluster.directory):
         return True
     with contextlib.ExitStack() as stack:
@@ -90,11 +86,6 @@ def _stop_nodes(cluster: LocalCluster) -> bool:
 
 
 def _show_live_status(cluster: LocalCluster) -> None:
-    from rich.live import Live
-
-    from ottla.client.admin import Admin
-    from ottla.tools.local.health import observe
-
     bootstrap, security = cluster.plan.bootstrap, cluster.security
     last_status: ClusterStatus | None = None
     problem: str | None = None

@@ -7,16 +7,15 @@ folder.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
 from ottla.client.settings.target import DEFAULT_BOOTSTRAP, Target, find_target
-
-if TYPE_CHECKING:
-    from ottla.client.admin import Admin
-    from ottla.client.options import ClientOptions
-    from ottla.client.security import Security
+lazy from ottla.cli.terminal.output import RetryReporter
+lazy from ottla.client.admin import Admin
+lazy from ottla.client.options import ClientOptions
+lazy from ottla.client.security import Security
 
 TIMEOUT_SECONDS = 30.0
 
@@ -41,8 +40,6 @@ TopicArgument = Annotated[str, typer.Argument(metavar="TOPIC", help="Name of the
 
 def admin(at: str | Target | None, timeout: float = TIMEOUT_SECONDS) -> Admin:
     """Return an admin client for a target, or for the value of a command's `--bootstrap`."""
-    from ottla.client.admin import Admin
-
     target = at if isinstance(at, Target) else find_target(at)
     return Admin(target.bootstrap, options=client_options(timeout, target.security))
 
@@ -51,7 +48,4 @@ def client_options(
     timeout_seconds: float = TIMEOUT_SECONDS, security: Security | None = None
 ) -> ClientOptions:
     """Return the options of a client that reports its retries to standard error."""
-    from ottla.cli.terminal.output import RetryReporter
-    from ottla.client.options import ClientOptions
-
     return ClientOptions.make(timeout_seconds, on_retry=RetryReporter(), security=security)

@@ -12,15 +12,13 @@ from __future__ import annotations
 
 import copy
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Annotated, Any, Final, cast
+from typing import Annotated, Any, Final, cast
 
 import typer
 
 from ottla.cli.terminal import next_steps
 from ottla.client.settings import target
-
-if TYPE_CHECKING:
-    from ottla.client.settings.cluster_settings import ClusterSettings
+lazy from ottla.client.settings.cluster_settings import ClusterSettings
 
 PANEL: Final = "Connection"
 _OPTION_IN_COMMAND_HELP: Final = "cluster"

@@ -3,16 +3,14 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
 from ottla.client.settings.target import DEFAULT_FOLDER, STATE_FILE, Target, find_target
 from ottla.core.errors import ConfigError, OttlaError
 from ottla.core.system.operating_system import IS_POSIX
-
-if TYPE_CHECKING:
-    from ottla.tools.local.cluster import LocalCluster
+lazy from ottla.tools.local.cluster import LocalCluster
 
 DEFAULT_DATA = Path(DEFAULT_FOLDER)
 
@@ -24,8 +22,6 @@ DataOption = Annotated[
 
 def existing_cluster(data: Path) -> LocalCluster:
     """Return the cluster in a folder. Raises ConfigError if there is none."""
-    from ottla.tools.local.cluster import LocalCluster
-
     cluster = LocalCluster.load(data)
     if cluster is None:
         raise ConfigError(

@@ -3,17 +3,19 @@
 from __future__ import annotations
 
 import os
-from typing import TYPE_CHECKING, Annotated, Final
+from typing import Annotated, Final
+lazy from urllib.parse import urlsplit
 
 import typer
 
 from ottla.cli.options import common
 from ottla.core.errors import ConfigError
-
-if TYPE_CHECKING:
-    from ottla.client.settings.target import Target
-    from ottla.schemas.client import RegistryClient
-    from ottla.schemas.encoder import Encoder
+lazy from ottla.client.administration.registry_address import find_registry
+lazy from ottla.client.settings import target
+lazy from ottla.client.settings.target import Target
+lazy from ottla.protocol.extensions.registry_address import is_local_host
+lazy from ottla.schemas.client import RegistryClient, basic
+lazy from ottla.schemas.encoder import Encoder
 
 URL_VARIABLE: Final = "OTTLA_SCHEMA_REGISTRY"
 
@@ -34,8 +36,6 @@ def named_registry(given: str | None) -> str | None:
     `given` is the value of --registry, and OTTLA_SCHEMA_REGISTRY is the fallback. With --cluster,
     that variable is ignored, like the other environment variables that describe a connection.
     """
-    from ottla.client.settings import target
-
     if given is not None or "cluster" in target.typed:
         return given
     return os.environ.get(URL_VARIABLE) or None
@@ -46,12 +46,6 @@ def registry_of(target: Target, given: str | None = None) -> RegistryClient:
 
     If the registry demands a login, the client uses the credentials of `target`.
     """
-    from urllib.parse import urlsplit
-
-    from ottla.client.administration.registry_address import find_registry
-    from ottla.protocol.extensions.registry_address import is_local_host
-    from ottla.schemas.client import RegistryClient, basic
-
     url, security = named_registry(given), target.security
     if url is None:
         with common.admin(target) as admin:

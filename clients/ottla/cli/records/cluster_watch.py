@@ -5,12 +5,10 @@ The same id means another schema in the new cluster, as after `ottla down --dele
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from ottla.core.errors import OttlaError
-
-if TYPE_CHECKING:
-    from ottla.client.connections.cluster import Cluster
+lazy from ottla.client.connections.cluster import Cluster
 
 _CHECK_INTERVAL_MS: Final = 1_000
 """The shortest time between two requests. A new cluster needs longer than this to start."""

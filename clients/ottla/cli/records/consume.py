@@ -9,7 +9,7 @@ from enum import StrEnum
 from functools import cache
 from itertools import pairwise
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 
 import typer
 
@@ -41,12 +41,10 @@ from ottla.core.text.positions import (
     selected_timestamps,
 )
 from ottla.core.text.text_files import read_text_file
-
-if TYPE_CHECKING:
-    from ottla.cli.records.schema_source import TopicDecoders
-    from ottla.client.connections.cluster import Cluster
-    from ottla.client.model import Isolation
-    from ottla.tools.search import Decoder, Filter
+lazy from ottla.cli.records.schema_source import TopicDecoders
+lazy from ottla.client.connections.cluster import Cluster
+lazy from ottla.client.model import Isolation
+lazy from ottla.tools.search import Decoder, Filter
 
 _RANGE_PANEL = "Where to start and end"
 _FILTER_PANEL = "Filter and decoding"
@@ -325,8 +323,6 @@ def consume(
 
       ottla consume transfers --from-beginning --isolation read_uncommitted
     """
-    from ottla.client.connections.cluster import Cluster
-
     topics = topic or []
     if not topics and not patterns:
         raise typer.BadParameter("name a topic, or use --pattern", param_hint="TOPIC")
@@ -466,8 +462,6 @@ def consume(
 def _decoders(
     cluster: Cluster, target: Target, schema: Path | None, registry: str | None
 ) -> TopicDecoders:
-    from ottla.cli.records.schema_source import TopicDecoders
-
     return TopicDecoders(
         cluster, target, registry, "" if schema is None else read_text_file(schema)
     )
@@ -475,8 +469,6 @@ def _decoders(
 
 def _time_filter(topic: str, timestamps: range) -> Filter:
     """Return a filter that only compares timestamps, and therefore needs no schemas."""
-    from ottla.tools.search import Decoder, Filter
-
     return Filter(Decoder(topic, None), timestamps=timestamps)
 
 
@@ -488,8 +480,6 @@ def _build_filter(
     filters: list[str],
     timestamps: range | None,
 ) -> Filter:
-    from ottla.tools.search import Filter
-
     if any(
         re.match(r"not [^<>!]*$|[^=<>!]*=.* (and|or) .*[=<>]", condition, re.I)
         for condition in where

@@ -4,6 +4,9 @@ from __future__ import annotations
 
 from ottla.cli.records.consume_session import Session, new_consumer, polls, wait_for_transactions
 from ottla.cli.terminal.output import flush, note
+lazy from ottla.client.administration.group_admin import committed_offsets
+lazy from ottla.client.consuming.open_transactions import high_watermarks
+lazy from ottla.client.share_consumer import MAX_RECORDS, ShareConsumer
 
 
 def consume_in_group(session: Session, group: str, *, from_beginning: bool, to_end: bool) -> None:
@@ -12,9 +15,6 @@ def consume_in_group(session: Session, group: str, *, from_beginning: bool, to_e
     With `to_end`, this stops when each assigned partition has reached the high watermark that it
     had at the start.
     """
-    from ottla.client.administration.group_admin import committed_offsets
-    from ottla.client.consuming.open_transactions import high_watermarks
-
     reads_stored = from_beginning or to_end
     if not reads_stored and not committed_offsets(session.cluster, group):
         note(
@@ -52,8 +52,6 @@ def consume_in_group(session: Session, group: str, *, from_beginning: bool, to_e
 
 def consume_shared(session: Session, group: str) -> None:
     """Print records as a member of a share group, and accept each one after it is printed."""
-    from ottla.client.share_consumer import MAX_RECORDS, ShareConsumer
-
     with ShareConsumer(
         session.target.bootstrap, group=group, options=session.cluster.options
     ) as consumer:

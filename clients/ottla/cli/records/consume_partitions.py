@@ -10,7 +10,6 @@ import signal
 import sys
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
 from ottla.cli.records.consume_session import (
     Session,
@@ -22,11 +21,17 @@ from ottla.cli.records.consume_session import (
 from ottla.cli.terminal.output import flush, note
 from ottla.core.errors import ConfigError
 from ottla.core.text.positions import Position
-
-if TYPE_CHECKING:
-    from ottla.cli.records.stored_records import StoredRecords
-    from ottla.client.connections.leaders import TopicPartition
-    from ottla.client.consumer import Start
+lazy from ottla.cli.records.stored_records import StoredRecords
+lazy from ottla.client.connections.leaders import TopicPartition
+lazy from ottla.client.consumer import Start
+lazy from ottla.client.consuming.open_transactions import (
+    describe_hidden,
+    hidden_offsets,
+    high_watermarks,
+)
+lazy from ottla.client.model import ISOLATION_LEVELS, OffsetSpec
+lazy from ottla.tools.search import TopicLog
+lazy from ottla.tools.search.offsets import needed_end
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,9 +58,6 @@ def consume_to_end(session: Session, options: RangeOptions) -> None:
     The command waits for open transactions before it prints anything, so that a failed copy leaves
     no part behind. Ctrl-C raises KeyboardInterrupt, because the output is then incomplete.
     """
-    from ottla.client.consuming.open_transactions import high_watermarks
-    from ottla.tools.search.offsets import needed_end
-
     partitions = [
         (topic, index)
         for topic in session.topics.names
@@ -95,8 +97,6 @@ def _reaches_limit_before_transactions(
 
     That is so if the first topic has enough records that can be read now.
     """
-    from ottla.client.consuming.open_transactions import hidden_offsets
-
     if session.left is None or options.counts_from_end or not hidden_offsets(session.cluster, ends):
         return False
     stored = _select_stored(session, session.topics.names[0], options, None, warns=False)
@@ -134,11 +134,6 @@ def _select_stored(
     warns: bool,
 ) -> StoredRecords:
     """Return the records of a topic that the options select, below `ends` if there are any."""
-    from ottla.cli.records.stored_records import StoredRecords
-    from ottla.client.consuming.open_transactions import describe_hidden
-    from ottla.client.model import ISOLATION_LEVELS
-    from ottla.tools.search import TopicLog
-
     log = TopicLog(session.cluster, topic, isolation=ISOLATION_LEVELS[session.isolation])
     indexes = partitions_of(session, topic, options.partition)
     ranges = log.ranges([i for i in indexes if ends is None or (topic, i) in ends])
@@ -179,8 +174,6 @@ def partitions_of(session: Session, topic: str, partition: int | None) -> list[i
 
 def follow_from(session: Session, partition: int | None, *, from_beginning: bool) -> None:
     """Print records as they arrive, starting at the beginning or the end of each partition."""
-    from ottla.client.model import OffsetSpec
-
     if not from_beginning and sys.stderr.isatty():
         note("Waiting for new records; --last 10 or --to-end prints stored ones. Ctrl-C ends.")
     start = OffsetSpec.EARLIEST if from_beginning else OffsetSpec.LATEST
@@ -207,8 +200,6 @@ def follow_offsets(
     If a topic begins to match a --pattern later, it has just been created, so it is read from its
     first record.
     """
-    from ottla.client.model import OffsetSpec
-
     with new_consumer(session, None, reset) as consumer:
         consumer.assign(starts)
         for records in polls(session, consumer.poll):

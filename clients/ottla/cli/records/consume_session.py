@@ -16,13 +16,14 @@ from ottla.cli.records.record_output import RecordPrinter
 from ottla.cli.records.topic_selection import TopicSelection
 from ottla.cli.terminal.output import note
 from ottla.client.settings.target import Target
+lazy from ottla.client.connections.leaders import TopicPartition
+lazy from ottla.client.consumer import Consumer, Start
+lazy from ottla.client.consuming.open_transactions import WAIT_MS, wait_until_stable
+lazy from ottla.tools.search import Filter
 
-if TYPE_CHECKING:
+if TYPE_CHECKING:  # `dataclass` would resolve a lazy name
     from ottla.client.connections.cluster import Cluster
-    from ottla.client.connections.leaders import TopicPartition
-    from ottla.client.consumer import Consumer, Start
     from ottla.client.model import Isolation
-    from ottla.tools.search import Filter
 
 _POLL_SECONDS = 0.5
 _RECORDS_MAX = 500
@@ -52,8 +53,6 @@ class Session:
 
 
 def new_consumer(session: Session, group: str | None, reset: Start | None) -> Consumer:
-    from ottla.client.consumer import Consumer
-
     return Consumer(
         session.target.bootstrap,
         group=group,
@@ -70,8 +69,6 @@ def wait_for_transactions(session: Session, ends: Mapping[TopicPartition, int]) 
     Raises OpenTransactionError after --timeout or the default time. Ctrl-C raises
     KeyboardInterrupt, because the command must not succeed without the records.
     """
-    from ottla.client.consuming.open_transactions import WAIT_MS, wait_until_stable
-
     if session.isolation == "read_uncommitted":
         return
     with on_interrupt(signal.default_int_handler):

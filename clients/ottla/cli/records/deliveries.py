@@ -4,14 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from functools import partial
-from typing import TYPE_CHECKING
 
 from ottla.client.errors import DeadlineError, DeliveryError, NotSentError, sentence
 from ottla.core.errors import ErrorCode, OttlaError, ProtocolError
-
-if TYPE_CHECKING:
-    from ottla.client.producer import Producer
-    from ottla.client.producing.accumulator import Delivery, OnDelivery
+lazy from ottla.client.producer import Producer
+lazy from ottla.client.producing.accumulator import Delivery, OnDelivery
 
 
 class Deliveries:

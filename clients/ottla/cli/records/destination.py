@@ -9,16 +9,14 @@ from __future__ import annotations
 
 import contextlib
 import time
-from typing import TYPE_CHECKING
 
 from ottla.cli.terminal.output import note
 from ottla.core.configs.topic_configs import RETENTION_BASIS
 from ottla.core.errors import ConfigError, ErrorCode, ProtocolError
-
-if TYPE_CHECKING:
-    from ottla.client.admin import Admin
-    from ottla.client.producer import Producer
-    from ottla.record.json_format import NewRecord
+lazy from ottla.client.admin import Admin
+lazy from ottla.client.configs import ConfigResource, ResourceKind
+lazy from ottla.client.producer import Producer
+lazy from ottla.record.json_format import NewRecord
 
 
 class Destination:
@@ -116,8 +114,6 @@ class Destination:
 
         Otherwise note before which timestamp its retention deletes records.
         """
-        from ottla.client.configs import ConfigResource, ResourceKind
-
         try:
             entries = self._admin.describe_configs(ConfigResource(ResourceKind.TOPIC, self.topic))
         except ProtocolError:  # A user who may produce need not be allowed to read the settings.

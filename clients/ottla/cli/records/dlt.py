@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import os
 from itertools import islice
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -29,12 +29,12 @@ from ottla.cli.terminal.output import note, print_json, say
 from ottla.client.settings.target import find_target
 from ottla.core.errors import ErrorCode, OttlaError, ProtocolError
 from ottla.dead_letters.headers import retry_group, source_topic
+lazy from ottla.cli.records import dlt_view
+lazy from ottla.client.connections.leaders import TopicPartition
 lazy from ottla.client.inspection.plan_basis import unchanged_topics
-
-if TYPE_CHECKING:
-    from ottla.client.connections.leaders import TopicPartition
-    from ottla.dead_letters.progress import Progress
-    from ottla.dead_letters.reader import Reader
+lazy from ottla.dead_letters import retry as retrying
+lazy from ottla.dead_letters.progress import Progress
+lazy from ottla.dead_letters.reader import Reader
 
 app = typer.Typer(no_args_is_help=True)
 
@@ -71,9 +71,6 @@ def list_(
 
       ottla dlt list
     """
-    from ottla.cli.records import dlt_view
-    from ottla.dead_letters.reader import Reader
-
     target = find_target(bootstrap)
     if not topics:
         with common.admin(target) as admin:
@@ -136,9 +133,6 @@ def show(
 
       ottla dlt show orders.dlt --partition 0 --offset 17
     """
-    from ottla.cli.records import dlt_view
-    from ottla.dead_letters.reader import Reader
-
     if offset is not None and partition is None:
         raise typer.BadParameter("an offset belongs to a partition: add --partition")
     target = find_target(bootstrap)
@@ -238,10 +232,6 @@ def retry(
 
       ottla dlt retry dlq.all --allow-topic jobs --allow-topic mails
     """
-    from ottla.cli.records import dlt_view
-    from ottla.dead_letters import retry as retrying
-    from ottla.dead_letters.reader import Reader
-
     execute = is_executed(dry_run, execute, by_default=True)
     target = find_target(bootstrap)
     options = common.client_options(security=target.security)
@@ -299,8 +289,6 @@ def purge(
 
       ottla dlt purge orders.dlt
     """
-    from ottla.dead_letters.reader import Reader
-
     execute = is_executed(dry_run, execute, by_default=True)
     target = find_target(bootstrap)
     options = common.client_options(security=target.security)

@@ -8,17 +8,17 @@ from __future__ import annotations
 import time
 from collections.abc import Sequence
 from functools import cached_property
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from ottla.cli.terminal.output import note
 from ottla.client.errors import sentence
 from ottla.core.errors import ConfigError, ErrorCode, OttlaError, ProtocolError
 from ottla.core.hashing import partition_for_key
-
-if TYPE_CHECKING:
-    from ottla.client.connections.cluster import Cluster
-    from ottla.record.json_format import NewRecord
-    from ottla.tools.search.key_index import KeyIndex
+lazy from ottla.client.configs import is_compacted
+lazy from ottla.client.connections.cluster import Cluster
+lazy from ottla.record.json_format import NewRecord
+lazy from ottla.tools.search.key_index import KeyIndex
+lazy from ottla.tools.search.topic_log import TopicLog
 
 _PROGRESS_SECONDS: Final = 3.0
 _ADVICE: Final = "--partition or --partitioner skips the search"
@@ -89,8 +89,6 @@ class KeyRouting:
 
     @cached_property
     def _is_compacted(self) -> bool | None:
-        from ottla.client.configs import is_compacted
-
         return is_compacted(self._cluster, self.topic)
 
     @cached_property
@@ -127,9 +125,6 @@ class KeyRouting:
         return None
 
     def _read_keys(self, key: bytes) -> None:
-        from ottla.tools.search.key_index import KeyIndex
-        from ottla.tools.search.topic_log import TopicLog
-
         self._index, self.is_searching, self._shown_at = KeyIndex(), True, time.monotonic()
         try:
             # A leader that was replaced would not have the newest keys.

@@ -4,17 +4,17 @@ from __future__ import annotations
 
 import contextlib
 import threading
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from ottla.cli.options.registry import named_registry, registry_of
 from ottla.cli.records.json_array import json_state
 from ottla.cli.terminal.output import note
 from ottla.core.errors import ErrorCode, OttlaError
-
-if TYPE_CHECKING:
-    from ottla.client.connections.cluster import Cluster
-    from ottla.client.settings.target import Target
-    from ottla.record.json_format import NewRecord
+lazy from ottla.client.administration.registry_address import find_registry
+lazy from ottla.client.connections.cluster import Cluster
+lazy from ottla.client.options import ClientOptions
+lazy from ottla.client.settings.target import Target
+lazy from ottla.record.json_format import NewRecord
 
 LOOKUP_SECONDS: Final = 1.5
 """The longest time that the first JSON value waits for the lookup of its subject."""
@@ -70,10 +70,6 @@ class PlainJsonWarning:
 
     def _look_up(self, url: str | None) -> None:
         """Set `_has_schema`."""
-        from ottla.client.administration.registry_address import find_registry
-        from ottla.client.connections.cluster import Cluster
-        from ottla.client.options import ClientOptions
-
         with contextlib.suppress(OttlaError, OSError):
             if url is None:
                 options = ClientOptions.make(LOOKUP_SECONDS, security=self._target.security)

@@ -11,9 +11,11 @@ from collections.abc import Callable, Iterable, Iterator
 from enum import StrEnum
 from io import BufferedReader, BytesIO
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, cast
+from typing import Annotated, cast
 
 import typer
+lazy from rich.console import Console
+lazy from rich.progress import BarColumn, DownloadColumn, Progress, TextColumn, TransferSpeedColumn
 
 from ottla.cli.options import common, units
 from ottla.cli.options.common import BootstrapOption, TopicArgument
@@ -44,14 +46,14 @@ from ottla.core.text.terminal_input import (
     TruncatedLineError,
     untruncated_input,
 )
-
-if TYPE_CHECKING:
-    from ottla.cli.records.key_field import KeyField
-    from ottla.cli.records.topic_rules import TopicRules
-    from ottla.client.connections.cluster import Cluster
-    from ottla.client.producer import Acks, Producer
-    from ottla.client.producing.accumulator import OnDelivery
-    from ottla.record.json_format import NewRecord
+lazy from ottla.cli.records.key_field import KeyField
+lazy from ottla.cli.records.topic_rules import COPY_COMPRESSIONS, TopicRules, read_topic_settings
+lazy from ottla.client.connections.cluster import Cluster
+lazy from ottla.client.producer import Acks, Producer
+lazy from ottla.client.producing.accumulator import OnDelivery
+lazy from ottla.client.transactional_producer import TransactionalProducer
+lazy from ottla.record.compression import Compression
+lazy from ottla.record.json_format import NewRecord
 
 _SCHEMAS_PANEL = "Schemas"
 TRANSACTION_SECONDS = 900.0
@@ -410,9 +412,6 @@ def produce(
 def _read_rules(
     cluster: Cluster, topic: str, compression: CompressionChoice, acks: AcksChoice
 ) -> TopicRules:
-    from ottla.cli.records.topic_rules import COPY_COMPRESSIONS, TopicRules, read_topic_settings
-    from ottla.record.compression import Compression
-
     # Without a response, the producer does not learn that a record is too large.
     copy_compressions = () if acks is AcksChoice.NONE else COPY_COMPRESSIONS
     settings = read_topic_settings(cluster, topic)
@@ -447,8 +446,6 @@ def _send_lines(
 
     An empty line is skipped if keys or JSON are expected.
     """
-    from ottla.cli.records.topic_rules import COPY_COMPRESSIONS
-
     producer = deliveries.producer
     skipped = number = 0
     is_checked = is_file(stream)
@@ -520,8 +517,6 @@ def _send(
 
 
 def _flush_and_commit(deliveries: Deliveries) -> None:
-    from ottla.client.transactional_producer import TransactionalProducer
-
     deliveries.flush(is_input_read=True)
     if isinstance(deliveries.producer, TransactionalProducer):
         deliveries.producer.commit()
@@ -540,8 +535,6 @@ def _parse_header(text: str) -> tuple[str, bytes]:
 def _parse_key_field(path: str | None) -> KeyField | None:
     if path is None:
         return None
-    from ottla.cli.records.key_field import KeyField
-
     with units.usage_errors():
         return KeyField(path)
 
@@ -597,9 +590,6 @@ def _create_producer(
     With a transactional id, the producer has already begun a transaction. Closing the producer
     aborts that transaction unless it was committed.
     """
-    from ottla.client.producer import Producer
-    from ottla.client.transactional_producer import TransactionalProducer
-
     options = common.client_options(security=target.security)
     if transactional_id is None:
         return Producer(
@@ -662,15 +652,6 @@ def _progress_bar(
     if is_typed or not sys.stderr.isatty():
         yield lambda count: None
         return
-    from rich.console import Console
-    from rich.progress import (
-        BarColumn,
-        DownloadColumn,
-        Progress,
-        TextColumn,
-        TransferSpeedColumn,
-    )
-
     with Progress(
         TextColumn(description, markup=False),
         BarColumn(),

@@ -12,14 +12,12 @@ import base64
 import os
 import re
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from ottla.core.errors import ConfigError
+lazy from ottla.client.consuming.fetcher import ConsumerRecord
 
-if TYPE_CHECKING:
-    from ottla.client.consuming.fetcher import ConsumerRecord
-
-    _Field = Callable[[ConsumerRecord], bytes]
+type _Field = Callable[[ConsumerRecord], bytes]
 
 PLACEHOLDERS_HELP: Final = (
     "%t topic, %p partition, %o offset, %T timestamp, %k key, %s value, %h headers, %K and %S "

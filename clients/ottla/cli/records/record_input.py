@@ -23,7 +23,7 @@ from ottla.cli.records.json_array import json_state
 from ottla.core.errors import ConfigError, OttlaError
 from ottla.record.json_format import FIELDS, PLACE_FIELDS, VALUE_FIELDS, NewRecord, parse_record
 
-if TYPE_CHECKING:
+if TYPE_CHECKING:  # `dataclass` would resolve a lazy name
     from ottla.cli.records.key_field import KeyField
     from ottla.schemas.encoder import Encoder
 

@@ -5,15 +5,13 @@ from __future__ import annotations
 import sys
 from collections.abc import Callable
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from ottla.cli.records.record_format import RecordFormat
 from ottla.cli.terminal.output import note, say, visible, write
 from ottla.record.json_format import json_line, record_json
-
-if TYPE_CHECKING:
-    from ottla.client.consuming.fetcher import ConsumerRecord
-    from ottla.tools.search import Decoder, Shown
+lazy from ottla.client.consuming.fetcher import ConsumerRecord
+lazy from ottla.tools.search import Decoder, Shown
 
 _DECODE_WARNINGS_MAX = 5
 """The most warnings about individual values that could not be decoded.

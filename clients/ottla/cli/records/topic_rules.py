@@ -7,7 +7,7 @@ may not read the settings, every record passes here.
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from ottla.client.configs import ConfigResource, ResourceKind, describe_configs
 from ottla.client.connections.cluster import Cluster
@@ -18,9 +18,7 @@ from ottla.protocol.messages.create_topics_request import CreatableTopic, Create
 from ottla.protocol.messages.create_topics_response import CreateTopicsResponse
 from ottla.record.build import build_batch
 from ottla.record.compression import Compression
-
-if TYPE_CHECKING:
-    from ottla.record.json_format import NewRecord
+lazy from ottla.record.json_format import NewRecord
 
 COPY_COMPRESSIONS: Final = (Compression.ZSTD, Compression.GZIP, Compression.LZ4, Compression.SNAPPY)
 """The codecs that are tried, in this order, for a copied record that is too large."""

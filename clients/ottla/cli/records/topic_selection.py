@@ -4,12 +4,10 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from ottla.core.errors import ConfigError
-
-if TYPE_CHECKING:
-    from ottla.client.connections.cluster import Cluster
+lazy from ottla.client.connections.cluster import Cluster
 
 PATTERN_REFRESH_MS: Final = 5_000
 

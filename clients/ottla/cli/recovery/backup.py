@@ -36,6 +36,7 @@ from ottla.cli.terminal.status_view import spinner
 from ottla.core.text.units import bytes_text
 from ottla.protocol.calls.backup import BackupStatus, RestorePoint
 lazy from ottla.client.inspection.plan_basis import StalePlanError, unchanged_topics
+lazy from ottla.tools.local.archive import archive_url
 
 app = typer.Typer(
     no_args_is_help=True, help="Show and check the backup, and keep or forget restore points."
@@ -447,8 +448,6 @@ def readable_archive(archive: str | None, bootstrap: str | None) -> str:
 
     Reading an archive needs the server's code, so this calls `reexec_for_server_code`.
     """
-    from ottla.tools.local.archive import archive_url
-
     if archive is not None and bootstrap is not None:
         raise typer.BadParameter("--archive and --bootstrap exclude each other")
     reexec_for_server_code()

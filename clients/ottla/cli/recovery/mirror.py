@@ -11,7 +11,7 @@ import time
 from collections.abc import Callable, Sequence
 from dataclasses import asdict, replace
 from functools import partial
-from typing import TYPE_CHECKING, Annotated, Final
+from typing import Annotated, Final
 
 import typer
 
@@ -45,9 +45,8 @@ from ottla.protocol.calls.mirror import (
     LoginChange,
     stopped_name,
 )
-
-if TYPE_CHECKING:
-    from ottla.client.admin import Admin
+lazy from ottla.client.admin import Admin
+lazy from ottla.client.settings.cluster_settings import read_secret
 
 POLL_SECONDS: Final = 1.0
 PATIENCE_SECONDS: Final = 30.0
@@ -189,8 +188,6 @@ def update(
 
       ottla mirror update old --from-password-file new-password
     """
-    from ottla.client.settings.cluster_settings import read_secret
-
     executed = is_executed(dry_run, execute, by_default=True)
     target = find_target(bootstrap)
     request = LinkRequest(

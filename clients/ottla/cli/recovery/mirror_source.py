@@ -11,7 +11,7 @@ from __future__ import annotations
 import re
 import sys
 from dataclasses import replace
-from typing import TYPE_CHECKING, Annotated, Any, Final, cast
+from typing import Annotated, Any, Final, cast
 
 import typer
 
@@ -19,9 +19,12 @@ from ottla.cli.terminal.output import visible
 from ottla.client.settings.target import named_cluster, warn_once
 from ottla.core.errors import ConfigError
 from ottla.protocol.calls.mirror import SourceSecurity
-
-if TYPE_CHECKING:
-    from ottla.client.settings.cluster_settings import ClusterSettings
+lazy from ottla.client.connections.cluster import parse_bootstrap
+lazy from ottla.client.security import PASSWORD_MECHANISM, TOKEN_MECHANISM
+lazy from ottla.client.settings.cluster_settings import ClusterSettings, merged, read_secret
+lazy from ottla.client.settings.kafka_properties import read_client_properties
+lazy from ottla.client.settings.key_stores import read_store
+lazy from ottla.core.text.terminal_input import ask_password
 
 _HELP_PANEL: Final = "Source"
 _URL_SCHEME_PATTERN: Final = re.compile(r"\b\w+://")
@@ -78,9 +81,6 @@ def source_of(
     file, and over the cluster given with --from-cluster. `target` is the address of the cluster
     that receives the copy.
     """
-    from ottla.client.settings.cluster_settings import merged
-    from ottla.client.settings.kafka_properties import read_client_properties
-
     described_address, base = "", None
     if config and "cluster" in options:
         raise typer.BadParameter("--from-config and --from-cluster exclude each other")
@@ -105,8 +105,6 @@ def plain_address(text: str) -> str:
     """Return bootstrap addresses without prefixes such as "SSL://", which Kafka's clients ignore
     too.
     """
-    from ottla.client.connections.cluster import parse_bootstrap
-
     if "@" in text or "=" in text:
         raise ConfigError(
             "the source's address cannot contain a user or a password; use --from-config, or "
@@ -126,10 +124,6 @@ def security_from(settings: ClusterSettings, base: SourceSecurity | None = None)
     The result contains the contents of the certificate, key and password files, not their paths. If
     the user's password is missing, this asks for it.
     """
-    from ottla.client.security import PASSWORD_MECHANISM, TOKEN_MECHANISM
-    from ottla.client.settings.cluster_settings import read_secret
-    from ottla.client.settings.key_stores import read_store
-
     security = base or SourceSecurity()
     if settings.get("tls"):
         security = replace(security, tls=True)
@@ -158,8 +152,6 @@ def security_from(settings: ClusterSettings, base: SourceSecurity | None = None)
 
 
 def _read_certificates(path: str) -> str:
-    from ottla.client.settings.key_stores import read_store
-
     if certificates := read_store(path).certificates:
         return certificates
     raise ConfigError(f"{path} contains no certificate in PEM ('-----BEGIN CERTIFICATE-----')")
@@ -176,6 +168,4 @@ def _ask_password(user: str) -> str:
             f"the source's user '{user}' has no password; name a file that contains it with "
             "--from-password-file"
         )
-    from ottla.core.text.terminal_input import ask_password
-
     return ask_password(f"Password of {visible(user)} at the source: ")

@@ -11,7 +11,7 @@ import sys
 import time
 from collections.abc import Callable, Sequence
 from dataclasses import asdict
-from typing import TYPE_CHECKING, Any, Final, NoReturn
+from typing import Any, Final, NoReturn
 
 from ottla.cli.terminal.backup_view import counted
 from ottla.cli.terminal.output import fail, flush, print_table, say, suggest, visible, write
@@ -20,9 +20,7 @@ from ottla.core.errors import OttlaError, ProtocolError
 from ottla.core.health.problems import named
 from ottla.core.text.units import exact_bytes_text, time_text
 from ottla.protocol.calls.mirror import MIRRORING, PROMOTED, Link, LinkStatus, TopicStatus, lag_text
-
-if TYPE_CHECKING:
-    from ottla.client.administration.mirror import Verification
+lazy from ottla.client.administration.mirror import Verification
 
 WATCH_SECONDS: Final = 2.0
 WATCHED_ROWS_MAX: Final = 10

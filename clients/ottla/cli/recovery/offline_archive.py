@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any, Protocol, cast
+lazy from importlib.metadata import entry_points
 
 from ottla.core.errors import ConfigError
 from ottla.core.system.installation import install_command
@@ -39,8 +40,6 @@ def offline_archive() -> OfflineArchive:
     Call `reexec_for_server_code` first, which handles a server that is missing or installed
     separately.
     """
-    from importlib.metadata import entry_points
-
     for entry in entry_points(group="ottla.server", name="archive"):
         return cast(OfflineArchive, entry.load())
     raise ConfigError(

@@ -14,7 +14,7 @@ from __future__ import annotations
 import time
 from dataclasses import asdict, replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Final
+from typing import Annotated, Final
 
 import typer
 
@@ -40,9 +40,9 @@ from ottla.core.text.units import bytes_text
 from ottla.protocol.calls.backup import RestorePlan, RestoreRequest
 from ottla.tools.local.archive import URL_SETTING, create_archive
 from ottla.tools.local.plan import DEFAULT_BROKERS
-
-if TYPE_CHECKING:
-    from ottla.client.admin import Admin
+lazy from ottla.client.admin import Admin
+lazy from ottla.client.configs import ConfigResource, ResourceKind
+lazy from ottla.tools.local.cluster import LocalCluster
 
 POLL_SECONDS_MAX: Final = 0.5
 _NEW_CLUSTER_PANEL: Final = "A new cluster on this machine"
@@ -289,8 +289,6 @@ def _archive_of_empty_cluster(cluster: target.Target) -> str:
     The broker would also refuse to restore into a cluster that has topics. It would do so only
     after Kafka's directories are converted, which may take hours.
     """
-    from ottla.client.configs import ConfigResource, ResourceKind
-
     with common.admin(cluster) as admin:
         url = admin.backup_status().url
         if names := {topic.name for topic in admin.list_topics()}:
@@ -311,8 +309,6 @@ def _is_new_cluster(data: Path, url: str) -> bool:
     Raises OttlaError if it contains a cluster that does not use the archive at `url`. A cluster
     that uses this archive is accepted, so that the command can be repeated.
     """
-    from ottla.tools.local.cluster import LocalCluster
-
     existing = LocalCluster.load(data)
     if existing is not None and existing.plan.settings.get(URL_SETTING) != url:
         raise OttlaError(

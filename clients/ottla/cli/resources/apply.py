@@ -12,7 +12,7 @@ import contextlib
 import time
 from collections.abc import Collection
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Final
+from typing import Annotated, Final
 
 import typer
 
@@ -40,12 +40,18 @@ from ottla.cli.terminal.output import (
 )
 from ottla.client.settings.target import Target, find_target
 from ottla.core.errors import ConfigError, ErrorCode, OttlaError, ProtocolError
+lazy from ottla.cli.moves.goals import wait_for
+lazy from ottla.client.administration.registry_address import find_registry
+lazy from ottla.client.errors import ConnectionLostError, DeadlineError, NoClusterError
 lazy from ottla.client.inspection.plan_basis import unchanged_topics
-
-if TYPE_CHECKING:
-    from ottla.tools.apply.execution import Applier
-    from ottla.tools.apply.model import Declaration
-    from ottla.tools.apply.plan import Consent, Plan
+lazy from ottla.core.text.terminal_input import read_standard_input
+lazy from ottla.core.text.text_files import BYTES_MAX, decode_text
+lazy from ottla.schemas.client import RegistryError
+lazy from ottla.tools.apply.execution import Applier, ApplyError
+lazy from ottla.tools.apply.model import Declaration
+lazy from ottla.tools.apply.plan import Consent, Plan
+lazy from ottla.tools.apply.planner import Options
+lazy from ottla.tools.apply.reader import parse_declaration, read_declaration
 
 BAD_FILE: Final = 2
 """The exit code if the file has a fault."""
@@ -127,11 +133,6 @@ def apply(
 
       ottla apply ottla.yaml --check --cluster production
     """
-    from ottla.cli.moves.goals import wait_for
-    from ottla.tools.apply.execution import Applier
-    from ottla.tools.apply.plan import Consent
-    from ottla.tools.apply.planner import Options
-
     exclude({"--check": check, "--execute": execute})
     execute = is_executed(dry_run, execute, by_default=False)
     rate = parse_throttle(throttle)
@@ -186,10 +187,6 @@ def apply(
 
 def read_file(file: Path, *, needs_passwords: bool) -> Declaration:
     """Read a declaration from a file or standard input. Ends the command if it has a fault."""
-    from ottla.core.text.terminal_input import read_standard_input
-    from ottla.core.text.text_files import BYTES_MAX, decode_text
-    from ottla.tools.apply.reader import parse_declaration, read_declaration
-
     try:
         if str(file) != "-":
             return read_declaration(file, needs_passwords=needs_passwords)
@@ -207,10 +204,6 @@ def apply_at_start(wanted: Declaration, target: Target, *, quiet: bool) -> bool:
 
     An error is printed, not raised.
     """
-    from ottla.client.administration.registry_address import find_registry
-    from ottla.tools.apply.execution import Applier
-    from ottla.tools.apply.planner import Options
-
     try:
         with common.admin(target) as admin:
             # Use this cluster's own registry. OTTLA_SCHEMA_REGISTRY may point to another cluster's.
@@ -243,10 +236,6 @@ def _validate(applier: Applier, plan: Plan) -> None:
 
 def _is_cluster_starting_error(error: BaseException | None) -> bool:
     """Return whether the error may only mean that the cluster has not finished starting."""
-    from ottla.client.errors import ConnectionLostError, DeadlineError, NoClusterError
-    from ottla.schemas.client import RegistryError
-    from ottla.tools.apply.execution import ApplyError
-
     if isinstance(error, ApplyError):
         error = error.__cause__
     if isinstance(error, ProtocolError):

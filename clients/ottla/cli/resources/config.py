@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 
 import typer
 
@@ -19,12 +19,9 @@ from ottla.cli.options.safeguards import (
 )
 from ottla.cli.options.units import setting_value
 from ottla.cli.terminal.output import print_json, print_table, say, visible
-lazy from ottla.client.configs import ResourceKind
+lazy from ottla.client.configs import ConfigChange, ConfigOperation, ConfigResource, ResourceKind
 lazy from ottla.client.inspection.plan_basis import unchanged_topics
-
-if TYPE_CHECKING:
-    from ottla.client.configs import ConfigChange, ConfigResource
-    from ottla.client.model import ConfigEntry
+lazy from ottla.client.model import ConfigEntry
 
 app = typer.Typer(no_args_is_help=True)
 
@@ -165,8 +162,6 @@ def unset(
 
       ottla config unset retention.ms --topic orders
     """
-    from ottla.client.configs import ConfigChange, ConfigOperation
-
     resource = _selected_resource(topic, broker, all_brokers, group, client_metrics)
     config_changes = [ConfigChange(key, ConfigOperation.DELETE) for key in keys]
     executed = is_executed(dry_run, execute, by_default=True)
@@ -214,8 +209,6 @@ def removals(entries: Sequence[ConfigEntry], changes: Sequence[ConfigChange]) ->
 
     `entries` are the current settings. The cluster must have validated `changes` already.
     """
-    from ottla.client.configs import ConfigOperation
-
     for change in filter(_can_remove_records, changes):
         entry = next((entry for entry in entries if entry.name == change.key), None)
         old = entry.value if entry else None
@@ -247,8 +240,6 @@ def _selected_resource(
     group: str | None,
     client_metrics: str | None,
 ) -> ConfigResource:
-    from ottla.client.configs import ConfigResource
-
     resources = []
     if topic is not None:
         resources.append(ConfigResource(ResourceKind.TOPIC, topic))
@@ -269,8 +260,6 @@ def _selected_resource(
 
 
 def _parse_change(text: str) -> ConfigChange:
-    from ottla.client.configs import ConfigChange, ConfigOperation
-
     key, separator, value = text.partition("=")
     operation = {"+": ConfigOperation.APPEND, "-": ConfigOperation.SUBTRACT}.get(
         key[-1:], ConfigOperation.SET

@@ -12,6 +12,12 @@ from ottla.cli.options.registry import RegistryOption, registry_of
 from ottla.cli.terminal.output import flush, note, print_json, write
 from ottla.client.settings.target import find_target
 from ottla.core.errors import OttlaError
+lazy from ottla.client.administration.registry_address import NoRegistryError
+lazy from ottla.schemas.client import RegistryError
+lazy from ottla.tools.apply.model import SECTIONS
+lazy from ottla.tools.apply.observer import forbidden_sections, observe
+lazy from ottla.tools.apply.subjects import latest_schemas
+lazy from ottla.tools.apply.writer import export_document, yaml_text
 
 
 def export(
@@ -37,13 +43,6 @@ def export(
 
       ottla export --only topics,schemas
     """
-    from ottla.client.administration.registry_address import NoRegistryError
-    from ottla.schemas.client import RegistryError
-    from ottla.tools.apply.model import SECTIONS
-    from ottla.tools.apply.observer import forbidden_sections, observe
-    from ottla.tools.apply.subjects import latest_schemas
-    from ottla.tools.apply.writer import export_document, yaml_text
-
     sections = {section.strip() for text in only or SECTIONS for section in text.split(",")}
     if not sections.issubset(SECTIONS):
         raise typer.BadParameter(f"choose from {', '.join(SECTIONS)}", param_hint="--only")

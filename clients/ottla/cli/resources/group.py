@@ -27,6 +27,7 @@ from ottla.cli.resources.group_offsets import delete_offsets, reset_offsets, why
 from ottla.cli.resources.group_view import describe, lag_text
 from ottla.cli.resources.offset_sources import offsets_of
 from ottla.cli.terminal.output import print_json, print_table, say
+lazy from ottla.client.inspection.group_progress import lags_of, positions_of_all, total_lag
 
 app = typer.Typer(no_args_is_help=True)
 
@@ -102,8 +103,6 @@ def list_(
 
       ottla group list --topic orders
     """
-    from ottla.client.inspection.group_progress import lags_of, positions_of_all, total_lag
-
     states = _parse_states(state or [])
     kinds = set(kind or ())
     with common.admin(bootstrap) as admin:

@@ -9,7 +9,7 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -41,13 +41,10 @@ from ottla.core.errors import ErrorCode, OttlaError, ProtocolError
 from ottla.core.text.offset_lists import NO_OFFSET, parse_offset_lists, undo_arguments
 from ottla.core.text.positions import check_offset
 lazy from ottla.cli.resources import offset_files
+lazy from ottla.client.admin import Admin
+lazy from ottla.client.connections.leaders import TopicPartition
 lazy from ottla.client.inspection.plan_basis import basis_of, check_basis, group_basis_of
-lazy from ottla.client.model import OffsetSpec
-
-if TYPE_CHECKING:
-    from ottla.client.admin import Admin
-    from ottla.client.connections.leaders import TopicPartition
-    from ottla.client.model import GroupDescription
+lazy from ottla.client.model import GroupDescription, OffsetSpec
 
 GroupArgument = Annotated[str, typer.Argument(metavar="GROUP", help="Id of the group.")]
 type _Plan = Mapping[TopicPartition, int | None]

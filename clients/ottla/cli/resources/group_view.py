@@ -10,7 +10,7 @@ from __future__ import annotations
 import time
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from ottla.cli.options import common
 from ottla.cli.options.common import BootstrapOption, JsonOption
@@ -19,11 +19,16 @@ from ottla.cli.terminal.next_steps import command
 from ottla.cli.terminal.output import note, print_json, print_table, say, visible
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.health.lag import age_text
-
-if TYPE_CHECKING:
-    from ottla.client.admin import Admin
-    from ottla.client.inspection.group_progress import Progress
-    from ottla.client.model import GroupDescription, GroupMember
+lazy from ottla.client.admin import Admin
+lazy from ottla.client.inspection.group_progress import (
+    CAUSES,
+    Progress,
+    positions_of,
+    progress_of,
+    total_lag,
+)
+lazy from ottla.client.inspection.stalled_members import REMEDY, stalled_members
+lazy from ottla.client.model import GroupDescription, GroupMember
 
 Row = dict[str, Any]
 """One partition, as --json prints it."""
@@ -53,9 +58,6 @@ def describe(
 
       ottla group describe payments --json
     """
-    from ottla.client.inspection.group_progress import positions_of, progress_of, total_lag
-    from ottla.client.inspection.stalled_members import REMEDY, stalled_members
-
     with common.admin(bootstrap) as admin:
         group = admin.describe_group(group_id)
         is_share = group.type == "share"
@@ -114,8 +116,6 @@ def lag_text(total: int | None, *, is_partial: bool) -> str:
 
 def _explain_lag(progress: Sequence[Progress]) -> None:
     """Print what each cause of lag means, and a command that shows the oldest unread record."""
-    from ottla.client.inspection.group_progress import CAUSES
-
     for cause, meaning in CAUSES.items():
         if any(row.cause == cause for row in progress):
             note(f"{cause.capitalize()}: {meaning}.")

@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final
+from typing import Final
 lazy from difflib import get_close_matches
 
 import typer
@@ -15,12 +15,10 @@ from ottla.client.inspection.group_lag import Logs, existing
 from ottla.core.errors import ConfigError, ErrorCode, OttlaError, ProtocolError
 from ottla.core.text.positions import parse_partitions
 lazy from ottla.cli.resources import offset_files
+lazy from ottla.client.admin import Admin
 lazy from ottla.client.administration.hidden import has_hidden_offsets
-
-if TYPE_CHECKING:
-    from ottla.client.admin import Admin
-    from ottla.client.connections.leaders import TopicPartition
-    from ottla.client.model import GroupDescription
+lazy from ottla.client.connections.leaders import TopicPartition
+lazy from ottla.client.model import GroupDescription
 
 _PARTITIONS_MAX: Final = 1_000_000
 _NAMES_SHOWN_MAX: Final = 5

@@ -10,7 +10,7 @@ import re
 import sys
 from enum import StrEnum
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 from urllib.parse import quote
 
 import typer
@@ -39,10 +39,9 @@ from ottla.cli.terminal.output import (
 )
 from ottla.client.settings.target import find_target
 from ottla.schemas.readable import KIND_NAMES, readable
+lazy from ottla.cli.resources.schema_files import read_schema
 lazy from ottla.client.inspection.plan_basis import StalePlanError
-
-if TYPE_CHECKING:
-    from ottla.schemas.client import RegistryClient
+lazy from ottla.schemas.client import SUBJECT_NOT_FOUND, RegistryClient, RegistryError
 
 app = typer.Typer(help="List, show, register, check and delete schemas.", no_args_is_help=True)
 
@@ -243,9 +242,6 @@ def register(
 
       ottla schema register orders-value order.avsc --reference shop.Address=address:2
     """
-    from ottla.cli.resources.schema_files import read_schema
-    from ottla.schemas.client import RegistryError
-
     executed = is_executed(dry_run, execute, by_default=True)
     client = registry_of(find_target(bootstrap), registry)
     body = read_schema(client, file, kind and kind.name, reference or [], subject)
@@ -299,8 +295,6 @@ def check(
 
       ottla schema check orders-value order.avsc --cluster production
     """
-    from ottla.cli.resources.schema_files import read_schema
-
     client = registry_of(find_target(bootstrap), registry)
     body = read_schema(client, file, kind and kind.name, reference or [], subject)
     if not _check_compatibility(
@@ -319,8 +313,6 @@ def _check_compatibility(
     json_output: bool,
 ) -> bool:
     """Print whether the subject would accept the schema in `body`, and return that."""
-    from ottla.schemas.client import SUBJECT_NOT_FOUND, RegistryError
-
     is_new = False
     try:
         _report_alias(subject, client.version(subject, version).subject)
@@ -379,8 +371,6 @@ def delete(
     json_output: JsonOption = False,
 ) -> None:
     """Delete a subject or one version. Consumers still find its schemas by id."""
-    from ottla.schemas.client import RegistryError
-
     executed = is_executed(dry_run, execute, by_default=True)
     client = registry_of(find_target(bootstrap), registry)
     # Some other registries would delete the alias's target, instead of the alias.

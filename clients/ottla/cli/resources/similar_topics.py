@@ -4,13 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
-from typing import TYPE_CHECKING
 lazy from difflib import get_close_matches
 
 from ottla.core.errors import ErrorCode, OttlaError, ProtocolError
-
-if TYPE_CHECKING:
-    from ottla.client.admin import Admin
+lazy from ottla.client.admin import Admin
 
 
 @contextmanager

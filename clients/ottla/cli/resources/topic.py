@@ -6,7 +6,7 @@ topic_deletion.py implements the commands that delete and undelete.
 from __future__ import annotations
 
 from dataclasses import asdict
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 
 import typer
 
@@ -19,18 +19,22 @@ from ottla.cli.resources import topic_deletion
 from ottla.cli.resources.similar_topics import suggesting_topics
 from ottla.cli.resources.topic_deletion import NamesArgument
 from ottla.cli.terminal.output import note, print_json, print_table, say, suggest, visible
+lazy from ottla.client.admin import Admin
+lazy from ottla.client.configs import ConfigResource, ResourceKind
 lazy from ottla.client.inspection.activity import PartitionActivity, activity_of
+lazy from ottla.client.inspection.survey import with_known_moves
+lazy from ottla.client.model import (
+    ConfigEntry,
+    CreatedTopic,
+    NewTopic,
+    OffsetSpec,
+    PartitionDescription,
+    TopicDescription,
+)
+lazy from ottla.core.configs.repartition import repartition_risk
+lazy from ottla.core.errors import ErrorCode, OttlaError, ProtocolError
+lazy from ottla.core.identifiers import NIL_UUID, topic_name_fault, uuid_text
 lazy from ottla.core.text.units import bytes_text
-
-if TYPE_CHECKING:
-    from ottla.client.admin import Admin
-    from ottla.client.model import (
-        ConfigEntry,
-        CreatedTopic,
-        NewTopic,
-        PartitionDescription,
-        TopicDescription,
-    )
 
 app = typer.Typer(no_args_is_help=True)
 
@@ -83,10 +87,6 @@ def create(
 
       ottla topic create audit -p 1 -c cleanup.policy=compact -c min.insync.replicas=2
     """
-    from ottla.client.model import NewTopic
-    from ottla.core.errors import ErrorCode, ProtocolError
-    from ottla.core.identifiers import NIL_UUID, topic_name_fault, uuid_text
-
     execute = is_executed(dry_run, execute, by_default=True)
     configs = dict(_parse_config(text) for text in config or [])
     for name in names:
@@ -160,8 +160,6 @@ def list_topics(
 
       ottla topic list --deleted
     """
-    from ottla.client.inspection.survey import with_known_moves
-
     with common.admin(bootstrap) as admin:
         if names_only:
             listed = (
@@ -208,8 +206,6 @@ def describe(
 
       ottla topic describe orders payments --json
     """
-    from ottla.client.inspection.survey import with_known_moves
-
     with common.admin(bootstrap) as admin:
         with suggesting_topics(admin, names):
             topics = with_known_moves(admin, admin.describe_topics(names))
@@ -308,8 +304,6 @@ def add_partitions(
 
       ottla topic add-partitions orders --add 2 --dry-run
     """
-    from ottla.core.errors import OttlaError
-
     execute = is_executed(dry_run, execute, by_default=True)
     if (add is None) == (total is None):
         raise typer.BadParameter("give either --add N for N more partitions, or --total N")
@@ -350,10 +344,6 @@ def add_partitions(
 
 def _refuse_compacted_topic(admin: Admin, name: str) -> None:
     """Raise OttlaError if the topic is compacted, or if the user may not read its settings."""
-    from ottla.client.configs import ConfigResource, ResourceKind
-    from ottla.core.configs.repartition import repartition_risk
-    from ottla.core.errors import ErrorCode, OttlaError, ProtocolError
-
     try:
         entries = admin.describe_configs(ConfigResource(ResourceKind.TOPIC, name))
         policy = next((e.value or "" for e in entries if e.name == "cleanup.policy"), "")
@@ -424,8 +414,6 @@ def _offset_bounds(
     admin: Admin, topic: TopicDescription
 ) -> dict[int, tuple[int | None, int | None]]:
     """Return the log start offset and the end offset of each partition that has a leader."""
-    from ottla.client.model import OffsetSpec
-
     led_indexes = [p.index for p in topic.partitions if p.leader_id is not None]
     if not led_indexes:
         return {}
@@ -439,15 +427,11 @@ def _offset_bounds(
 
 def _topic_overrides(admin: Admin, topic: TopicDescription) -> list[ConfigEntry]:
     """Return the settings that are set on this topic, without the defaults that it inherits."""
-    from ottla.client.configs import ConfigResource, ResourceKind
-
     entries = admin.describe_configs(ConfigResource(ResourceKind.TOPIC, topic.name))
     return [entry for entry in entries if entry.source == "topic"]
 
 
 def _topic_json(topic: TopicDescription) -> dict[str, Any]:
-    from ottla.core.identifiers import uuid_text
-
     return {
         "name": topic.name,
         "topic_id": uuid_text(topic.topic_id),

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from typing import TYPE_CHECKING, Annotated, Any, Final
+from typing import Annotated, Any, Final
 
 import typer
 
@@ -25,12 +25,19 @@ from ottla.cli.options.safeguards import (
 from ottla.cli.terminal.output import fail, note, print_json, print_table, say
 from ottla.core.identifiers import AUDIT_TOPIC
 from ottla.core.text.positions import time_text
+lazy from ottla.client.admin import Admin
+lazy from ottla.client.administration.deleted import keeps_deleted_topics
+lazy from ottla.client.configs import ConfigResource, ResourceKind
+lazy from ottla.client.connections.leaders import TopicPartition
+lazy from ottla.client.inspection.log_gaps import count_in_ranges
 lazy from ottla.client.inspection.plan_basis import unchanged_topics
-
-if TYPE_CHECKING:
-    from ottla.client.admin import Admin
-    from ottla.client.connections.leaders import TopicPartition
-    from ottla.protocol.extensions.deleted_topics import UndeletableTopic
+lazy from ottla.client.model import OffsetSpec
+lazy from ottla.core.configs.topic_configs import DELETION_PROTECTION
+lazy from ottla.core.errors import ErrorCode, OttlaError, ProtocolError
+lazy from ottla.core.identifiers import uuid_text
+lazy from ottla.protocol.calls.mirror import STOPPED
+lazy from ottla.protocol.extensions.archive_names import MIRROR_SETTING
+lazy from ottla.protocol.extensions.deleted_topics import UndeletableTopic, deleted_name
 
 LOOK_SECONDS: Final = 3.0
 """The time-out of optional requests, whose results only improve a prompt or a check."""
@@ -91,8 +98,6 @@ def delete(
 
       ottla topic delete orders --purge
     """
-    from ottla.core.errors import ErrorCode, ProtocolError
-
     if topic_id is not None and not (purge and len(names) == 1):
         raise typer.BadParameter("--id needs --purge and one topic")
     has_execute_option, execute = execute, is_executed(dry_run, execute, by_default=True)
@@ -150,9 +155,6 @@ def delete(
 
 
 def _delete(admin: Admin, name: str, *, purge: bool) -> None:
-    from ottla.client.administration.deleted import keeps_deleted_topics
-    from ottla.protocol.extensions.deleted_topics import deleted_name
-
     topic_id = admin.describe_topic(name).topic_id if purge else None
     admin.delete_topic(name)
     # The list of deleted topics may hide this one, so purge it by its id.
@@ -203,8 +205,6 @@ def _deletion_lines(
 
 def _warn_of_stopped_mirror_topics(bootstrap: str | None, names: Sequence[str]) -> None:
     """Warn of each topic that a mirror has stopped copying from another cluster."""
-    from ottla.protocol.calls.mirror import STOPPED
-
     for name in names:
         with _best_effort_admin(bootstrap) as admin:
             if (mirror := admin.mirror_of(name)) and mirror.state == STOPPED:
@@ -213,8 +213,6 @@ def _warn_of_stopped_mirror_topics(bootstrap: str | None, names: Sequence[str]) 
 
 def _note_how_to_undelete(bootstrap: str | None, names: set[str]) -> None:
     """Print until when each of these deleted topics can be undeleted, and how to purge it."""
-    from ottla.core.identifiers import uuid_text
-
     with _best_effort_admin(bootstrap) as admin:
         for name, topic in {topic.name: topic for topic in admin.list_deleted_topics()}.items():
             if name in names and not topic.is_erased:
@@ -263,8 +261,6 @@ def delete_records(
 
       ottla topic delete-records orders --before -7d --dry-run
     """
-    from ottla.client.model import OffsetSpec
-
     has_execute_option, execute = execute, is_executed(dry_run, execute, by_default=True)
     position = units.end_position(before, "--before")
     deletes_all = position.kind == "latest"
@@ -340,11 +336,6 @@ def _check_deletion_allowed(bootstrap: str | None, name: str, *, only_records: b
     Kafka's DeleteTopics and DeleteRecords requests have no dry run, so `--dry-run` uses this check
     instead. If the settings cannot be read, it only prints a warning.
     """
-    from ottla.client.configs import ConfigResource, ResourceKind
-    from ottla.core.configs.topic_configs import DELETION_PROTECTION
-    from ottla.core.errors import ErrorCode, ProtocolError
-    from ottla.protocol.extensions.archive_names import MIRROR_SETTING
-
     values = None
     with _best_effort_admin(bootstrap) as admin:
         keys = [DELETION_PROTECTION, "cleanup.policy", MIRROR_SETTING]
@@ -367,8 +358,6 @@ def _deletable_ranges(
     admin: Admin, before: Mapping[TopicPartition, int]
 ) -> dict[TopicPartition, range]:
     """Return each partition's offsets that a deletion up to `before` would remove."""
-    from ottla.client.model import OffsetSpec
-
     starts = admin.list_offsets(dict.fromkeys(before, OffsetSpec.EARLIEST))
     ends = admin.deletable_ends(before)
     ranges = {}
@@ -384,9 +373,6 @@ def _record_count_upper_bound(admin: Admin, name: str, partition_count: int) -> 
 
     This counts offsets, so it includes transaction markers and records that compaction has removed.
     """
-    from ottla.client.inspection.log_gaps import count_in_ranges
-    from ottla.client.model import OffsetSpec
-
     everything = {(name, index): OffsetSpec.LATEST for index in range(partition_count)}
     return sum(count_in_ranges(admin.cluster, _deletable_ranges(admin, everything)).values())
 
@@ -417,8 +403,6 @@ def undelete(
 
       ottla topic undelete orders --as orders-before
     """
-    from ottla.core.identifiers import uuid_text
-
     execute = is_executed(dry_run, execute, by_default=True)
     with common.admin(bootstrap) as admin:
         topic = _select_deleted_topic(admin.list_deleted_topics(), name, topic_id)
@@ -492,8 +476,6 @@ def _note_open_transactions(bootstrap: str | None, name: str, count: int) -> Non
 
 
 def list_deleted(admin: Admin, *, json_output: bool) -> None:
-    from ottla.core.identifiers import uuid_text
-
     topics = admin.list_deleted_topics()
     if json_output:
         print_json([topic.as_json() for topic in topics])
@@ -528,9 +510,6 @@ def _select_deleted_topic(
     deleted: Iterable[UndeletableTopic], name: str, topic_id: str | None
 ) -> UndeletableTopic:
     """Return the one deleted topic with this name and id, or raise ProtocolError."""
-    from ottla.core.errors import ErrorCode, ProtocolError
-    from ottla.core.identifiers import uuid_text
-
     by_id = {uuid_text(topic.topic_id): topic for topic in deleted if topic.name == name}
     matches = [topic for text, topic in by_id.items() if topic_id in (None, text)]
     if len(matches) == 1:
@@ -552,8 +531,6 @@ def _select_deleted_topic(
 
 def _refuse_internal_topics(bootstrap: str | None, names: Sequence[str]) -> None:
     """End the command if one of the topics stores the cluster's own state, schemas or audit log."""
-    from ottla.client.configs import ConfigResource, ResourceKind
-
     contents = {**_INTERNAL_TOPICS, "_schemas": _SCHEMAS_TOPIC_DESCRIPTION}
     contents[AUDIT_TOPIC] = "the audit log"
     with _best_effort_admin(bootstrap) as admin:
@@ -574,8 +551,6 @@ def _refuse_internal_topics(bootstrap: str | None, names: Sequence[str]) -> None
 @contextlib.contextmanager
 def _best_effort_admin(bootstrap: str | None, seconds: float = LOOK_SECONDS) -> Iterator[Admin]:
     """Yield an admin client for optional requests. If one fails, the block ends silently."""
-    from ottla.core.errors import OttlaError
-
     with contextlib.suppress(OttlaError), common.admin(bootstrap, seconds) as admin:
         yield admin
 

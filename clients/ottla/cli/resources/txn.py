@@ -7,7 +7,7 @@ A transaction is *hanging* if it is open in a partition, but no coordinator will
 from __future__ import annotations
 
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 
 import typer
 
@@ -17,10 +17,10 @@ from ottla.cli.options.names import NamesOption, print_names
 from ottla.cli.options.safeguards import DryRunOption, ExecuteOption, is_executed
 from ottla.cli.options.units import offset, seconds
 from ottla.cli.terminal.output import print_json, print_table, say, suggest, visible
-
-if TYPE_CHECKING:
-    from ottla.client.admin import Admin
-    from ottla.client.transactions import ActiveProducer
+lazy from ottla.client.admin import Admin
+lazy from ottla.client.inspection.hanging_transactions import hanging_transactions
+lazy from ottla.client.transactions import ActiveProducer, has_hidden_owner
+lazy from ottla.core.errors import ErrorCode, ProtocolError
 
 app = typer.Typer(no_args_is_help=True)
 
@@ -243,10 +243,6 @@ def abort(
 
       ottla txn abort --topic orders --partition 0 --start-offset 17 --execute
     """
-    from ottla.client.inspection.hanging_transactions import hanging_transactions
-    from ottla.client.transactions import has_hidden_owner
-    from ottla.core.errors import ErrorCode, ProtocolError
-
     names_one = topic is not None and partition is not None and start_offset is not None
     if not (start_offset is None if all_hanging else names_one):
         raise typer.BadParameter(
@@ -285,8 +281,6 @@ def _hanging_transaction_at(
     admin: Admin, topic: str, partition: int, start_offset: int
 ) -> list[ActiveProducer]:
     """Return the producer whose transaction begins there. Raises ProtocolError unless it hangs."""
-    from ottla.core.errors import ErrorCode, ProtocolError
-
     matches = [
         producer
         for producer in _describe_producers(admin, topic, partition)

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING, Annotated, Final
+from typing import Annotated, Final
 
 import typer
 
@@ -20,11 +20,36 @@ from ottla.cli.options.common import BootstrapOption, JsonOption
 from ottla.cli.options.safeguards import DryRunOption, ExecuteOption, is_executed
 from ottla.cli.terminal.output import note_line, print_json, print_table, say_line, suggest
 from ottla.core.errors import ConfigError, ErrorCode, ProtocolError
-
-if TYPE_CHECKING:
-    from ottla.client.admin import Admin
-    from ottla.core.security.acls import Acl, AclPermission
-    from ottla.core.security.authorization import AccessRules, Decision
+lazy from ottla.client.admin import Admin
+lazy from ottla.client.configs import ConfigResource, ResourceKind
+lazy from ottla.core.security.acl_words import (
+    ANY,
+    CONSUME,
+    PRODUCE,
+    Resource,
+    as_json,
+    command,
+    each_operation,
+    entries,
+    filters,
+    never_matches,
+    parse_principal,
+    parse_resource,
+    question,
+    several_principals_fault,
+)
+lazy from ottla.core.security.acls import (
+    CLUSTER_NAME,
+    GROUP_PREFIX,
+    WILDCARD,
+    Acl,
+    AclFilter,
+    AclPermission,
+    Operation,
+    PatternType,
+    ResourceType,
+)
+lazy from ottla.core.security.authorization import AccessRules, Decision, Rule, host_fault
 
 app = typer.Typer(no_args_is_help=True)
 
@@ -107,8 +132,6 @@ def allow(
 
       ottla acl allow User:shop produce topic:orders transactional-id:shop- --prefix
     """
-    from ottla.core.security.acls import AclPermission
-
     execute = is_executed(dry_run, execute, by_default=True)
     added = _parse_entries(
         AclPermission.ALLOW, principal, operations, resources, host, prefix=prefix
@@ -134,9 +157,6 @@ def deny(
 
       ottla acl deny User:alice write topic:orders
     """
-    from ottla.core.security.acl_words import CONSUME, PRODUCE
-    from ottla.core.security.acls import AclPermission
-
     execute = is_executed(dry_run, execute, by_default=True)
     if operations in (PRODUCE, CONSUME):
         raise typer.BadParameter("deny single operations, such as write or read")
@@ -172,9 +192,6 @@ def list_acls(
 
       ottla acl list --resource topic:orders
     """
-    from ottla.core.security.acl_words import Resource, as_json, parse_principal, parse_resource
-    from ottla.core.security.acls import AclFilter, PatternType
-
     try:
         parsed_principal = None if principal is None else parse_principal(principal)
         parsed_resource = None if resource is None else parse_resource(resource)
@@ -256,9 +273,6 @@ def remove(
 
       ottla acl remove any any topic:orders
     """
-    from ottla.core.security.acl_words import ANY, as_json, command, filters, parse_resource
-    from ottla.core.security.acls import AclPermission
-
     execute = is_executed(dry_run, execute, by_default=True)
     if not resources and (operations != ANY or principal == ANY or prefix):
         raise typer.BadParameter("name the resources, such as topic:orders")
@@ -329,10 +343,6 @@ def decide(
 
       ottla acl test User:alice write topic:payments --member-of payments
     """
-    from ottla.core.security.acl_words import as_json, command, each_operation, question
-    from ottla.core.security.acls import GROUP_PREFIX, AclPermission
-    from ottla.core.security.authorization import Decision, Rule
-
     requests = each_operation(
         _parse_entries(AclPermission.ALLOW, principal, operations, resources, [host], prefix=False)
     )
@@ -374,8 +384,6 @@ def decide(
 
 def _selected_permission(allowing: bool, denying: bool) -> AclPermission:
     """Return the permission by which --allow and --deny filter. It is ANY for both or neither."""
-    from ottla.core.security.acls import AclPermission
-
     if allowing == denying:
         return AclPermission.ANY
     return AclPermission.ALLOW if allowing else AclPermission.DENY
@@ -389,8 +397,6 @@ def _note_groups_changing_result(
     The user's OAuth token may list further groups. This command cannot see that token, so its
     result may differ from the broker's.
     """
-    from ottla.core.security.authorization import Rule
-
     for verb, is_allowed in (("deny", True), ("allow", False)):
         requests = [
             request
@@ -416,9 +422,6 @@ def _note_groups_changing_result(
 
 def _read_access_rules(admin: Admin) -> AccessRules | None:
     """Return the ACLs and settings that the brokers enforce, or None without an authorizer."""
-    from ottla.client.configs import ConfigResource, ResourceKind
-    from ottla.core.security.authorization import AccessRules
-
     try:
         acls = admin.describe_acls()
     except ProtocolError as error:
@@ -443,9 +446,6 @@ def _decide_authorization(
     rules: AccessRules | None, request: Acl, groups: Collection[str]
 ) -> Decision:
     """Decide one access for a member of `groups`. `rules` is None without an authorizer."""
-    from ottla.core.security.acls import CLUSTER_NAME, Operation, ResourceType
-    from ottla.core.security.authorization import Decision, Rule
-
     if rules is None:
         return Decision(True, Rule.NO_AUTHORIZER)
     client = rules.client(request.principal, request.host, groups)
@@ -466,15 +466,6 @@ def _parse_entries(
     *,
     prefix: bool,
 ) -> list[Acl]:
-    from ottla.core.security.acl_words import (
-        entries,
-        parse_principal,
-        parse_resource,
-        several_principals_fault,
-    )
-    from ottla.core.security.acls import WILDCARD
-    from ottla.core.security.authorization import host_fault
-
     if fault := several_principals_fault(principal):
         raise typer.BadParameter(fault)
     for host in hosts or ():
@@ -494,8 +485,6 @@ def _parse_entries(
 
 
 def _add_acls(acls: list[Acl], execute: bool, bootstrap: str | None, json_output: bool) -> None:
-    from ottla.core.security.acl_words import as_json, command, never_matches
-
     for reason in dict.fromkeys(filter(None, map(never_matches, acls))):
         note_line(f"warning: {reason}.")
     if execute:

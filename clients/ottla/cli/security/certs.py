@@ -11,7 +11,7 @@ import shlex
 from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 
 import typer
 
@@ -33,9 +33,12 @@ from ottla.core.certificates.names import (
 from ottla.core.errors import ConfigError
 from ottla.core.system.installation import install_command
 from ottla.core.system.operating_system import require_posix
-
-if TYPE_CHECKING:
-    from ottla.core.certificates.folder import CertificateFolder
+lazy from ottla.core.certificates import issuing
+lazy from ottla.core.certificates.folder import CertificateFolder
+lazy from ottla.core.certificates.issuing import certificates, would_create
+lazy from ottla.core.certificates.issuing import create as create_certificates
+lazy from ottla.core.certificates.issuing import renew as renew_certificates
+lazy from ottla.tools.local.plan import to_toml
 
 app = typer.Typer(no_args_is_help=True)
 
@@ -99,9 +102,6 @@ def create(
     if name := first_duplicate([*(names.names[0] for names in nodes), *clients]):
         raise typer.BadParameter(f"the name {name} is given twice")
     folder = _open_folder(out)
-    from ottla.core.certificates.issuing import create as create_certificates
-    from ottla.core.certificates.issuing import would_create
-
     if not execute:
         created = would_create(folder, nodes, clients)
         if json_output:
@@ -171,8 +171,6 @@ def renew(
         raise typer.BadParameter("use either names or --all")
     execute = is_executed(dry_run, execute, by_default=True)
     folder = _open_folder(out)
-    from ottla.core.certificates.issuing import renew as renew_certificates
-
     renewed = renew_certificates(
         folder,
         datetime.now(UTC),
@@ -233,8 +231,6 @@ def revoke(
     """
     execute = is_executed(dry_run, execute, by_default=False)
     folder = _open_folder(out)
-    from ottla.core.certificates import issuing
-
     revoke_certificates = issuing.revoke_old_keys if old_keys else issuing.revoke
     revoked = ("the old keys of " if old_keys else "") + ", ".join(names)
     revoke_certificates(folder, names, datetime.now(UTC), execute=execute)
@@ -258,8 +254,6 @@ def list_(
 ) -> None:
     """List all certificates with their end and their names."""
     folder = _open_folder(out)
-    from ottla.core.certificates.issuing import certificates
-
     entries = certificates(folder)
     if names_only:
         print_names((entry.name for entry in entries), json_output=json_output)
@@ -330,8 +324,6 @@ def client_properties(folder: Path, name: str) -> dict[str, str]:
 
 
 def _print_settings(nodes: dict[str, dict[str, Any]], clients: dict[str, dict[str, str]]) -> None:
-    from ottla.tools.local.plan import to_toml
-
     for name, settings in nodes.items():
         say(f"\n# Settings file of {name}\n{to_toml(settings).rstrip()}")
     if nodes:
@@ -351,8 +343,6 @@ def _print_settings(nodes: dict[str, dict[str, Any]], clients: dict[str, dict[st
 
 def _open_folder(path: Path) -> CertificateFolder:
     require_cryptography("'ottla certs'")
-    from ottla.core.certificates.folder import CertificateFolder
-
     return CertificateFolder(path)
 
 
@@ -363,7 +353,7 @@ def require_cryptography(command: str) -> None:
     """
     require_posix(command)
     try:
-        import cryptography  # noqa: F401
+        import cryptography  # noqa: F401, PLC0415
     except ImportError:
         reexec_for_server_libraries()
         raise ConfigError(

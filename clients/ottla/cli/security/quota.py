@@ -6,7 +6,8 @@ entity, the name None stands for Kafka's default entity, which the `--any-…` o
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
+lazy from collections.abc import Mapping, Sequence
 
 import typer
 
@@ -15,11 +16,7 @@ from ottla.cli.options.common import BootstrapOption, JsonOption
 from ottla.cli.options.safeguards import DryRunOption, ExecuteOption, is_executed
 from ottla.cli.options.units import setting_value
 from ottla.cli.terminal.output import print_json, print_table, say, suggest, visible
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
-
-    from ottla.client.quotas import QuotaEntity
+lazy from ottla.client.quotas import CLIENT_ID, IP, USER, QuotaEntity
 
 app = typer.Typer(no_args_is_help=True)
 
@@ -184,8 +181,6 @@ def _selected_entity(
     ip: str | None,
     any_ip: bool,
 ) -> QuotaEntity:
-    from ottla.client.quotas import CLIENT_ID, IP, USER, QuotaEntity
-
     names: dict[str, str | None] = {}
     for kind, name, any_name in (
         (USER, user, any_user),
@@ -218,8 +213,6 @@ def _entity_columns(entities: Sequence[QuotaEntity]) -> dict[str, str]:
 
     The column for IP addresses is included only if one of the entities is an address.
     """
-    from ottla.client.quotas import CLIENT_ID, IP, USER
-
     columns = {USER: "User", CLIENT_ID: "Client"}
     if any(IP in entity.names for entity in entities):
         columns[IP] = "Address"

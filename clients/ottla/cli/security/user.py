@@ -13,7 +13,9 @@ import sys
 from contextlib import ExitStack, contextmanager
 from dataclasses import replace
 from datetime import timedelta
-from typing import TYPE_CHECKING, Annotated, Final
+from typing import Annotated, Final
+lazy import secrets
+lazy from collections.abc import Collection, Iterator
 
 import typer
 
@@ -30,15 +32,25 @@ from ottla.cli.options.safeguards import (
 )
 from ottla.cli.terminal.output import note_line, print_json, print_table, say_line, suggest, visible
 from ottla.core.errors import ConfigError, ErrorCode, OttlaError, ProtocolError
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterator
-
-    from ottla.client.admin import Admin
-    from ottla.client.administration.passwords import PasswordResult
-    from ottla.client.administration.user_removal import UserRemoval
-    from ottla.core.security.accounts import Account, CutOffEffect
-    from ottla.core.security.scram import ScramMechanism
+lazy from ottla.client.admin import Admin
+lazy from ottla.client.administration.accounts import alter_groups, set_cut_off
+lazy from ottla.client.administration.passwords import PasswordResult, old_password_time
+lazy from ottla.client.administration.user_removal import (
+    UserRemoval,
+    describe_group_denials,
+    plan_removals,
+    remove_user,
+)
+lazy from ottla.client.administration.users import is_portable
+lazy from ottla.client.configs import ConfigResource, ResourceKind
+lazy from ottla.client.errors import UnsupportedApiError
+lazy from ottla.client.settings.cluster_settings import read_secret
+lazy from ottla.client.settings.target import find_target, warn_once
+lazy from ottla.core.security import acl_words
+lazy from ottla.core.security.accounts import Account, CutOffEffect, keep_old_fault, user_name_fault
+lazy from ottla.core.security.scram import ScramMechanism
+lazy from ottla.core.text.terminal_input import ask_password
+lazy from ottla.core.text.units import parse_duration_ms, time_text
 
 app = typer.Typer(no_args_is_help=True)
 
@@ -120,9 +132,6 @@ def add(
 
       ottla user add alice --generate --keep-old 24h
     """
-    from ottla.core.security.accounts import user_name_fault
-    from ottla.core.security.scram import ScramMechanism
-
     if password_file is not None:
         # Here, --password-file could mean the new user's password or the password with which the
         # administrator logs in. A wrong guess would give the new user the administrator's password.
@@ -212,8 +221,6 @@ def list_users(
 
       ottla user list
     """
-    from ottla.core.security.accounts import Account
-
     with common.admin(bootstrap) as admin:
         passwords = {user.name: user.iterations for user in admin.describe_users()}
         accounts = {account.name: account for account in admin.describe_accounts()}
@@ -283,10 +290,6 @@ def remove(
 
       ottla user remove alice bob
     """
-    from ottla.client.administration.user_removal import plan_removals, remove_user
-    from ottla.client.settings.target import find_target
-    from ottla.core.security import acl_words
-
     execute = is_executed(dry_run, execute, by_default=True)
     target, asks = find_target(bootstrap), execute and must_ask(yes)
     own_name = target.security.user if target.security else None
@@ -373,8 +376,6 @@ def change_password(
     execute = is_executed(dry_run, execute, by_default=True)
     if generate and new_password_file is not None:
         raise typer.BadParameter("--generate and --new-password-file exclude each other")
-    from ottla.client.settings.target import find_target
-
     target = find_target(bootstrap)
     security = target.security
     name, current = (security.user, security.password) if security else (None, None)
@@ -467,8 +468,6 @@ def _alter_groups(
     yes: bool = False,
     deny: bool = False,
 ) -> None:
-    from ottla.client.administration.accounts import alter_groups
-
     if joins and name.lower().startswith("group:"):
         raise ConfigError(
             f"'{visible(name)}' names a group; the first argument is the user who joins"
@@ -504,9 +503,6 @@ def _alter_groups(
 
 def _check_lifted_denials(admin: Admin, name: str, groups: Collection[str], *, deny: bool) -> None:
     """List the denials that leaving `groups` lifts. Raises ConfigError for them without `deny`."""
-    from ottla.client.administration.user_removal import describe_group_denials
-    from ottla.core.security import acl_words
-
     if not (denials := describe_group_denials(admin.cluster, groups)):
         return
     note_line(f"Leaving lifts these denials for {name}:")
@@ -584,8 +580,6 @@ def readmit(
 
       ottla user readmit mallory
     """
-    from ottla.client.administration.accounts import set_cut_off
-
     execute = is_executed(dry_run, execute, by_default=True)
     with common.admin(bootstrap) as admin:
         name = _resolve_user_name(admin, name)
@@ -679,8 +673,6 @@ def _broker_settings(admin: Admin) -> dict[str, str]:
 
     The settings are used only for warnings, so an error is ignored.
     """
-    from ottla.client.configs import ConfigResource, ResourceKind
-
     try:
         broker = admin.describe_cluster().brokers[0]
         entries = admin.describe_configs(ConfigResource(ResourceKind.BROKER, str(broker.broker_id)))
@@ -748,9 +740,6 @@ def _command_hint(verb: str, *names: str) -> str:
 
 
 def _parse_keep_old(text: str | None) -> timedelta | None:
-    from ottla.core.security.accounts import keep_old_fault
-    from ottla.core.text.units import parse_duration_ms
-
     if text is None:
         return None
     duration_ms = parse_duration_ms(text)
@@ -769,8 +758,6 @@ def _may_be_stored(name: str, generated: str | None, json_output: bool) -> Itera
 
     A `generated` password is shown, because it may be the only one that works.
     """
-    from ottla.client.errors import UnsupportedApiError
-
     try:
         yield
     except (KeyboardInterrupt, OttlaError) as error:
@@ -787,9 +774,6 @@ def _may_be_stored(name: str, generated: str | None, json_output: bool) -> Itera
 
 
 def _warn_of_kept_password(admin: Admin, name: str) -> None:
-    from ottla.client.administration.passwords import old_password_time
-    from ottla.core.text.units import time_text
-
     if remaining := old_password_time(admin.cluster, name):
         note_line(
             f"warning: an earlier password of {name} is kept for another "
@@ -800,8 +784,6 @@ def _warn_of_kept_password(admin: Admin, name: str) -> None:
 
 def _note_old_password(outcome: PasswordResult | None, overlap: timedelta | None) -> None:
     """Report what a new password means for the old one. `outcome` is None in a dry run."""
-    from ottla.core.text.units import time_text
-
     if outcome is None:
         if not overlap:
             note_line("Programs with the old password would stop; --keep-old 24h gives them time.")
@@ -820,8 +802,6 @@ def _note_old_password(outcome: PasswordResult | None, overlap: timedelta | None
 
 
 def _parse_mechanism(text: str) -> ScramMechanism:
-    from ottla.core.security.scram import ScramMechanism
-
     for mechanism in ScramMechanism:
         if mechanism.sasl_name == text.upper():
             return mechanism
@@ -830,8 +810,6 @@ def _parse_mechanism(text: str) -> ScramMechanism:
 
 
 def _warn_if_not_portable(password: str) -> None:
-    from ottla.client.administration.users import is_portable
-
     if not is_portable(password):
         note_line(
             "warning: Some clients cannot use this password, because of its special characters."
@@ -841,20 +819,13 @@ def _warn_if_not_portable(password: str) -> None:
 def _new_password(name: str, file: str | None, *, generate: bool) -> str:
     """Return the new password: generated, from a file, or typed twice at the terminal."""
     if generate:
-        import secrets
-
         return secrets.token_urlsafe(GENERATED_BYTES)
     if file is not None:
-        from ottla.client.settings.cluster_settings import read_secret
-        from ottla.client.settings.target import warn_once
-
         return read_secret(file, warn_once)
     if not (sys.stdin.isatty() and sys.stderr.isatty()):
         raise ConfigError(
             f"{visible(name)} needs a password: add --generate or --new-password-file FILE"
         )
-    from ottla.core.text.terminal_input import ask_password
-
     password = ask_password(f"New password of {visible(name)}: ")
     if ask_password("The same again: ") != password:
         raise ConfigError("the two passwords differ; nothing was changed")

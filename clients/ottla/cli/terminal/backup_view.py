@@ -10,19 +10,17 @@ from __future__ import annotations
 from collections.abc import Sequence
 from datetime import UTC, datetime, timedelta
 from itertools import groupby
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from ottla.cli.terminal.output import print_table, say, suggest
 from ottla.core.text.units import bytes_text, duration_text
-
-if TYPE_CHECKING:
-    from ottla.protocol.calls.backup import (
-        BackupStatus,
-        Expired,
-        RestorePlan,
-        RestorePoint,
-        TopicProgress,
-    )
+lazy from ottla.protocol.calls.backup import (
+    BackupStatus,
+    Expired,
+    RestorePlan,
+    RestorePoint,
+    TopicProgress,
+)
 
 NEWEST_SHOWN: Final = 10
 _EPOCH: Final = datetime.fromtimestamp(0, UTC)

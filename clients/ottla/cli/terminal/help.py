@@ -9,6 +9,8 @@ import inspect
 from collections import defaultdict
 from enum import Enum
 from typing import Any, get_args, get_type_hints
+lazy import shutil
+lazy import textwrap
 
 import typer
 from typer.core import TyperCommand, TyperGroup
@@ -83,9 +85,6 @@ def _argument_usage(command: Any, parameter: Any) -> str:
 
 
 def _print_help(command: Any, context: Any) -> None:
-    import shutil
-    import textwrap
-
     width = min(max(shutil.get_terminal_size().columns, 60), _WIDTH_MAX)
     lines = [" ".join(["Usage:", context.command_path, *command.collect_usage_pieces(context)])]
     for paragraph in inspect.cleandoc(command.help or "").replace("\f", "").split("\n\n"):

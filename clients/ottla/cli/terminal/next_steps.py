@@ -15,12 +15,10 @@ import shlex
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from ottla.client.settings import target
-
-if TYPE_CHECKING:
-    from ottla.core.health.steps import Step
+lazy from ottla.core.health.steps import Step
 
 _LOCAL_COMMANDS: Final = frozenset({"up", "down", "logs", "kill", "restart"})
 _LOCAL_OR_REMOTE_COMMANDS: Final = frozenset({"status", "doctor", "console", "restore"})

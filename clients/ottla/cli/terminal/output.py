@@ -22,6 +22,7 @@ from collections.abc import Iterator, Sequence
 from typing import Any
 
 import typer
+lazy from rich.cells import cell_len
 
 from ottla.cli.terminal.next_steps import with_cluster
 from ottla.core.text.redaction import without_secrets
@@ -135,8 +136,6 @@ def print_table(columns: Sequence[str], rows: Sequence[Sequence[str]]) -> None:
 def _display_width(text: str) -> int:
     if text.isascii():
         return len(text)
-    from rich.cells import cell_len
-
     return cell_len(text)
 
 

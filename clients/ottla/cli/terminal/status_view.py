@@ -13,20 +13,20 @@ from __future__ import annotations
 import contextlib
 import json
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
+
+lazy from rich import box, markup
+lazy from rich.console import Console, ConsoleOptions, Group, RenderableType, RenderResult
+lazy from rich.table import Table
+lazy from rich.text import Text
 
 from ottla.cli.terminal.next_steps import step_environment, step_with_cluster_options, with_cluster
 from ottla.cli.terminal.output import say, visible
 from ottla.core.health.definitions import lagging_replicas
 from ottla.core.health.problems import named
 from ottla.core.health.steps import remedy_text, steps_as_json
-
-if TYPE_CHECKING:
-    from rich.console import Console, ConsoleOptions, RenderableType, RenderResult
-    from rich.table import Table
-
-    from ottla.tools.local.doctor import ClusterFacts, Finding
-    from ottla.tools.local.health import ClusterStatus
+lazy from ottla.tools.local.doctor import ClusterFacts, Finding
+lazy from ottla.tools.local.health import ClusterStatus
 
 _TOPICS_SHOWN = 20
 _LEADERS_SHOWN = 12
@@ -46,9 +46,6 @@ def status_view(
 
     `rates` has the records per second of each topic. `problem` and `hint` are lines to add below.
     """
-    from rich.console import Group
-    from rich.text import Text
-
     lines: list[RenderableType] = [
         Text(visible(f"cluster {seen.cluster_id} at {seen.bootstrap}")),
         _brokers_table(seen),
@@ -92,9 +89,6 @@ class _AdaptiveTable:
 
     def _table(self, level: int) -> Table:
         """Return the table without the columns whose `drop_order` is from 1 to `level`."""
-        from rich import box
-        from rich.table import Table
-
         shown_indexes = [
             index
             for index, column in enumerate(self._columns)
@@ -196,8 +190,6 @@ def _topics_table(status: ClusterStatus, rates: Mapping[str, float]) -> _Adaptiv
 
 def _partitions_view(status: ClusterStatus) -> list[RenderableType]:
     """Return the table of all partitions, or of the unhealthy ones if there are too many."""
-    from rich.text import Text
-
     listed = [(topic.name, partition) for topic in status.topics for partition in topic.partitions]
     is_large = len(listed) > _PARTITIONS_SHOWN
     if is_large:
@@ -303,8 +295,6 @@ def _remedy_with_cluster_options(finding: Finding) -> str:
 
 def finding_markup(finding: Finding) -> str:
     """Return the finding as a sentence for `Console.print`."""
-    from rich import markup
-
     return markup.escape(
         visible(f"{with_cluster(finding.problem)}; {_remedy_with_cluster_options(finding)}.")
     )
@@ -339,14 +329,10 @@ def print_json_line(value: object) -> None:
 
 def escape(text: str) -> str:
     """Make untrusted text safe for Rich, by escaping its control characters and markup."""
-    from rich.markup import escape
-
-    return escape(visible(with_cluster(text)))
+    return markup.escape(visible(with_cluster(text)))
 
 
 def console() -> Console:
-    from rich.console import Console
-
     default = Console(highlight=False, emoji=False)
     # A pipe has no width: a program that reads the output needs whole lines.
     return (
@@ -357,8 +343,6 @@ def console() -> Console:
 @contextlib.contextmanager
 def spinner(text: str, *, quiet: bool) -> Iterator[Callable[[str], None]]:
     """Show a spinner if standard error is a terminal. Yield a function that changes its text."""
-    from rich.console import Console
-
     console = Console(stderr=True)
     if quiet or not console.is_terminal:
         yield lambda _: None

@@ -35,6 +35,7 @@ from ottla.protocol.header import RequestHeader, ResponseHeader
 from ottla.protocol.message import Message
 from ottla.protocol.messages.api_versions_request import ApiVersionsRequest
 from ottla.protocol.messages.api_versions_response import ApiVersionsResponse
+lazy from ottla.client.connections.authentication import authenticate, why_closed
 
 SOFTWARE_NAME = "ottla-python"
 SOFTWARE_VERSION = __version__
@@ -342,8 +343,6 @@ class Connection:
         security = self.options.security
         if security is None or security.mechanism is None:
             return
-        from ottla.client.connections.authentication import authenticate
-
         self._reauthenticate_at_ms = None
         try:
             lifetime_ms = authenticate(self, security)
@@ -364,12 +363,10 @@ class Connection:
         security = self.options.security
         is_anonymous = security is None or security.mechanism is None
         is_first_request = bool(self._broker_versions) and not self.is_accepted
-        if is_anonymous and is_first_request and isinstance(error, ConnectionError):
-            from ottla.client.connections.authentication import why_closed
-
-            # `why_closed` returns an error if the broker turns out to require a login.
-            if (refusal := why_closed(self)) is not None:
-                return refusal
+        may_need_login = is_anonymous and is_first_request and isinstance(error, ConnectionError)
+        # `why_closed` returns an error if the broker turns out to require a login.
+        if may_need_login and (refusal := why_closed(self)) is not None:
+            return refusal
         reason = reason_of(error, timeout_ms)
         return ConnectionLostError(f"the broker at {self.address} does not answer ({reason})")
 

@@ -8,15 +8,13 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from ottla.client.inspection.broker_calls import ask_brokers
 from ottla.protocol.calls import table
 from ottla.protocol.calls.activity import ActivityQuestion, LeaderActivity
-
-if TYPE_CHECKING:
-    from ottla.client.admin import Admin
-    from ottla.client.model import TopicDescription
+lazy from ottla.client.admin import Admin
+lazy from ottla.client.model import TopicDescription
 
 _NAMED_TOPICS_MAX: Final = 100
 """More names may not fit into a call's arguments, so the brokers are asked for all topics."""

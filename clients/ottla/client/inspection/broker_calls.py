@@ -5,15 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from ottla.client.administration.calls import ProbeLostError, send_call
 from ottla.client.connections.cluster import Cluster
 from ottla.core.errors import OttlaError
 from ottla.protocol.calls.call import Call
-
-if TYPE_CHECKING:
-    from ottla.client.admin import Admin
+lazy from ottla.client.admin import Admin
 
 BROKER_TIMEOUT_MS: Final = 3_000
 """How long a broker may take before its figures count as unknown."""

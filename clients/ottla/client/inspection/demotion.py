@@ -8,15 +8,12 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Iterable
-from typing import TYPE_CHECKING
 
 from ottla.client.configs import ConfigChange, ConfigOperation, ConfigResource, ResourceKind
 from ottla.core.configs.broker_configs import DEMOTED
 from ottla.core.configs.config_spec import ConfigSpec
 from ottla.core.errors import OttlaError
-
-if TYPE_CHECKING:
-    from ottla.client.admin import Admin
+lazy from ottla.client.admin import Admin
 
 
 def set_demoted(

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from ottla.client.inspection.activity import PartitionActivity
 from ottla.client.inspection.broker_calls import ask_brokers
@@ -13,10 +13,8 @@ from ottla.core.text.units import duration_text
 from ottla.protocol.calls import table
 from ottla.protocol.calls.activity import DiskForecast, DiskTrend
 from ottla.protocol.calls.call import NoArguments
-
-if TYPE_CHECKING:
-    from ottla.client.admin import Admin
-    from ottla.client.reassignments import LogDirectoryDescription
+lazy from ottla.client.admin import Admin
+lazy from ottla.client.reassignments import LogDirectoryDescription
 
 _YEAR_MS: Final = 365 * 86_400_000
 

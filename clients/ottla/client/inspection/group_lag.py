@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
 
 from ottla.core.health.gaps import Gaps, distance_between, shift_offset
 from ottla.core.health.lag import EXACT_OFFSETS, lag_of
 from ottla.core.text.positions import check_offset
-
-if TYPE_CHECKING:
-    from ottla.client.admin import Admin
-    from ottla.client.connections.leaders import TopicPartition
+lazy from ottla.client.admin import Admin
+lazy from ottla.client.connections.leaders import TopicPartition
+lazy from ottla.client.inspection.log_ends import read_backlogs
+lazy from ottla.client.inspection.log_gaps import gaps_of
+lazy from ottla.client.model import OffsetSpec
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,10 +56,6 @@ def logs_of(admin: Admin, partitions: Iterable[TopicPartition]) -> Logs:
 
     Raises UNKNOWN_TOPIC_OR_PARTITION for a deleted topic, so filter with `existing` first.
     """
-    from ottla.client.inspection.log_ends import read_backlogs
-    from ottla.client.inspection.log_gaps import gaps_of
-    from ottla.client.model import OffsetSpec
-
     partition_list = list(partitions)
     starts = admin.list_offsets(dict.fromkeys(partition_list, OffsetSpec.EARLIEST))
     ends = admin.list_offsets(dict.fromkeys(partition_list, OffsetSpec.LATEST))

@@ -14,7 +14,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import TYPE_CHECKING, Final, Literal
+from typing import Final, Literal
 
 from ottla.client.inspection.log_ends import Backlog, bounds_of, read_backlogs
 from ottla.client.inspection.log_gaps import gaps_of
@@ -22,10 +22,8 @@ from ottla.client.model import GroupDescription, GroupListing
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.health.gaps import Gaps, count_offsets
 from ottla.core.health.lag import EXACT_OFFSETS, lag_of
-
-if TYPE_CHECKING:
-    from ottla.client.admin import Admin
-    from ottla.client.connections.leaders import TopicPartition
+lazy from ottla.client.admin import Admin
+lazy from ottla.client.connections.leaders import TopicPartition
 
 Cause = Literal[
     "no leader",

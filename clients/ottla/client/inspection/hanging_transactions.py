@@ -3,15 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Collection
-from typing import TYPE_CHECKING
 
 from ottla.client.connections.leaders import TopicPartition
 from ottla.client.consuming.offsets import list_offsets
 from ottla.client.model import IsolationLevel, OffsetSpec
-
-if TYPE_CHECKING:
-    from ottla.client.admin import Admin
-    from ottla.client.transactions import ActiveProducer
+lazy from ottla.client.admin import Admin
+lazy from ottla.client.transactions import ActiveProducer
 
 
 def hanging_transactions(

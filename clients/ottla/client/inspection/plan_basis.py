@@ -18,7 +18,6 @@ import contextlib
 import hashlib
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
 
 import msgspec
 
@@ -26,10 +25,8 @@ from ottla.client.errors import ClientError
 from ottla.client.model import OffsetSpec, TopicDescription
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import uuid_text
-
-if TYPE_CHECKING:
-    from ottla.client.admin import Admin
-    from ottla.client.connections.leaders import TopicPartition
+lazy from ottla.client.admin import Admin
+lazy from ottla.client.connections.leaders import TopicPartition
 
 
 class StalePlanError(ClientError):

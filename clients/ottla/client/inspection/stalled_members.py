@@ -19,9 +19,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from ottla.client.configs import ResourceKind
+from ottla.client.model import GroupDescription, GroupMember
 from ottla.core.errors import OttlaError
 from ottla.core.health.lag import age_text
 from ottla.core.health.problems import named
@@ -32,12 +33,9 @@ from ottla.protocol.messages.describe_configs_request import (
     DescribeConfigsResource,
 )
 from ottla.protocol.messages.describe_configs_response import DescribeConfigsResponse
-
-if TYPE_CHECKING:
-    from ottla.client.connections.cluster import Cluster
-    from ottla.client.connections.leaders import TopicPartition
-    from ottla.client.inspection.group_progress import Progress
-    from ottla.client.model import GroupDescription, GroupMember
+lazy from ottla.client.connections.cluster import Cluster
+lazy from ottla.client.connections.leaders import TopicPartition
+lazy from ottla.client.inspection.group_progress import Progress
 
 SILENT_MS: Final = 120_000
 """How long a partition must be neither fetched nor committed before it counts as stalled."""

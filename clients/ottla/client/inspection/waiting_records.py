@@ -4,14 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from ottla.client.inspection.group_progress import Positions, Progress, lags_of, progress_of
 from ottla.core.health.lag import LONG_WAIT_MS, age_text
 from ottla.core.identifiers import RETRY_GROUP_PREFIX
-
-if TYPE_CHECKING:
-    from ottla.client.admin import Admin
+lazy from ottla.client.admin import Admin
 
 GROUPS_SHOWN_MAX: Final = 10
 GROUPS_READ_MAX: Final = 50

@@ -29,6 +29,7 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from pathlib import Path
 from typing import Any, Final, TypedDict, cast
+lazy import tomllib
 
 from ottla.client.security import Mechanism, Security, client_context
 from ottla.client.settings.pem_files import authority_fault, pair_fault
@@ -197,8 +198,6 @@ def _tls_context(settings: ClusterSettings) -> ssl.SSLContext | None:
 
 
 def _read_toml(path: Path) -> dict[str, Any]:
-    import tomllib
-
     try:
         return tomllib.loads(read_text_file(path))
     except (ValueError, RecursionError) as error:

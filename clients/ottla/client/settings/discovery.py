@@ -11,12 +11,11 @@ import contextlib
 import socket
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from ottla.core.errors import OttlaError
-
-if TYPE_CHECKING:
-    from ottla.client.security import Security
+lazy from ottla.client.admin import Admin
+lazy from ottla.client.security import Security
 
 DEFAULT_ADDRESSES: Final = ("127.0.0.1:9092", "127.0.0.1:9093", "127.0.0.1:9094")
 _FIRST_ADDRESS_TIMEOUT_SECONDS: Final = 2.0
@@ -77,8 +76,6 @@ def _fetch_advertised_addresses(
 ) -> dict[str, str] | None:
     """Return the addresses of all brokers, also fenced ones. In the keys, localhost is written as
     127.0.0.1. Returns None if no broker responds."""
-    from ottla.client.admin import Admin
-
     try:
         with Admin(address, timeout_seconds=seconds, security=security) as admin:
             try:

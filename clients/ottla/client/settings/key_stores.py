@@ -19,7 +19,7 @@ from ottla.core.system.installation import install_command
 from ottla.core.system.operating_system import private_temporary_file
 from ottla.core.text.text_files import decode_text
 
-if TYPE_CHECKING:
+if TYPE_CHECKING:  # the library is optional
     from cryptography.hazmat.primitives.asymmetric.types import PrivateKeyTypes
     from cryptography.x509 import Certificate
 
@@ -137,7 +137,7 @@ def _from_pem(text: str, key_password: str | None) -> Store:
         elif label.endswith("PRIVATE KEY") and key_password is not None:
             key = pem_block
             if has_headers or label.startswith("ENCRYPTED"):
-                from cryptography.hazmat.primitives.serialization import load_pem_private_key
+                from cryptography.hazmat.primitives.serialization import load_pem_private_key  # noqa: PLC0415
 
                 key = _key_to_pem(load_pem_private_key(pem_block.encode(), key_password.encode()))
     return Store(certificates, key)
@@ -148,7 +148,7 @@ def _from_pkcs12(data: bytes, password: str, wants_key: bool) -> Store:
 
     As in Java, a trust store omits the certificate authorities that are only part of a key's chain.
     """
-    from cryptography.hazmat.primitives.serialization import Encoding, pkcs12
+    from cryptography.hazmat.primitives.serialization import Encoding, pkcs12  # noqa: PLC0415
 
     store = pkcs12.load_pkcs12(data, password.encode() or None)
     others = store.additional_certs
@@ -186,7 +186,7 @@ def _build_chain(leaf: Certificate, others: list[Certificate]) -> list[Certifica
 
 
 def _key_to_pem(key: PrivateKeyTypes) -> str:
-    from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
+    from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat  # noqa: PLC0415
 
     return key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()).decode()
 

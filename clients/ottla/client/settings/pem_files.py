@@ -7,6 +7,7 @@ import re
 import ssl
 from pathlib import Path
 from typing import Final
+lazy import tempfile
 
 _CERTIFICATE_PATTERN: Final = re.compile(
     rb"-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----"
@@ -93,8 +94,6 @@ def _describe_wrong_format(data: bytes, label: str, tool: str) -> str:
 
 def _certificate_matches_key(certificate: bytes, key: str, password: str) -> bool:
     """Return whether a PEM certificate belongs to the key in the file `key`."""
-    import tempfile
-
     with contextlib.suppress(OSError), tempfile.TemporaryDirectory() as folder:
         path = Path(folder, "certificate.pem")  # Python's ssl loads only files
         path.write_bytes(certificate)

@@ -33,10 +33,19 @@ from typing import TYPE_CHECKING
 from ottla.client.settings import discovery
 from ottla.core.errors import ConfigError
 from ottla.core.system.operating_system import IS_POSIX, is_locked, process_started
+lazy from ottla.client.settings.cluster_settings import (
+    CLIENT_FILE,
+    ClusterSettings,
+    from_variables,
+    merged,
+    read_client_file,
+    read_clusters_file,
+    security_of,
+)
+lazy from ottla.core.text.terminal_input import ask_password
 
-if TYPE_CHECKING:
+if TYPE_CHECKING:  # `dataclass` would resolve a lazy name
     from ottla.client.security import Security
-    from ottla.client.settings.cluster_settings import ClusterSettings
 
 DEFAULT_FOLDER = ".ottla"
 STATE_FILE = "cluster.json"
@@ -76,8 +85,6 @@ def find_target(
     cluster is stopped and another cluster responds at its addresses, such a command uses the other
     cluster. It does not if `data` or OTTLA_DATA names the folder.
     """
-    from ottla.client.settings.cluster_settings import from_variables, merged
-
     options = typed.copy()
     if bootstrap is not None:
         options["bootstrap"] = bootstrap
@@ -149,8 +156,6 @@ def _usage_hint(discovered: discovery.Discovered, *, is_shown: bool) -> str:
 
 
 def _security(settings: ClusterSettings) -> Security | None:
-    from ottla.client.settings.cluster_settings import security_of
-
     return security_of(settings, _ask_password, warn_once)
 
 
@@ -166,8 +171,6 @@ def choose(
     folder's cluster. `named` looks up a named cluster. In `merged`, the first argument takes
     precedence.
     """
-    from ottla.client.settings.cluster_settings import merged
-
     name = options.get("cluster")
     if name is None and "bootstrap" not in options:
         name = variables.get("cluster")
@@ -188,8 +191,6 @@ def data_folder() -> Path:
 
 def local_settings(folder: Path) -> ClusterSettings:
     """Return the settings of the cluster in a folder. They are empty if there is no cluster."""
-    from ottla.client.settings.cluster_settings import CLIENT_FILE, read_client_file
-
     settings = read_client_file(folder / CLIENT_FILE)
     try:
         state = json.loads((folder / STATE_FILE).read_text(encoding="utf-8"))
@@ -256,8 +257,6 @@ def named_cluster(name: str) -> ClusterSettings:
 
     A name with a slash can also be a folder with a client.toml, as `ottla deploy` writes it.
     """
-    from ottla.client.settings.cluster_settings import CLIENT_FILE, read_clusters_file
-
     path = clusters_file()
     if "/" in name and not (path.exists() and name in read_clusters_file(path)):
         settings = local_settings(Path(name))
@@ -281,8 +280,6 @@ def named_cluster(name: str) -> ClusterSettings:
 
 def cluster_names(incomplete: str) -> list[str]:
     """Return the named clusters that begin with `incomplete`, for completion."""
-    from ottla.client.settings.cluster_settings import read_clusters_file
-
     try:
         return [name for name in read_clusters_file(clusters_file()) if name.startswith(incomplete)]
     except ConfigError:
@@ -302,8 +299,6 @@ def _ask_password(user: str) -> str:
             f"the user '{user}' has no password; name a file that contains it with --password-file "
             "or OTTLA_PASSWORD_FILE"
         )
-    from ottla.core.text.terminal_input import ask_password
-
     return ask_password(f"Password of {user}: ")
 
 

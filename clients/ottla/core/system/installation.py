@@ -16,13 +16,15 @@ import sys
 from collections.abc import Iterator
 from importlib.util import find_spec
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
+lazy import platform
+lazy import sysconfig
+lazy from importlib.metadata import Distribution, distributions
+lazy from urllib.parse import urlsplit
+lazy from urllib.request import url2pathname
 
 from ottla import __version__
 from ottla.core.system.operating_system import IS_POSIX, PLATFORM
-
-if TYPE_CHECKING:
-    from importlib.metadata import Distribution
 
 _CLIENT_FOLDER: Final = os.path.abspath(Path(__file__).parents[3])
 _UNKNOWN_REPOSITORY: Final = "git+URL_OF_OTTLAS_REPOSITORY"
@@ -111,8 +113,6 @@ def _distributions_in(folder: str) -> set[str]:
 
 def _client_distribution() -> Distribution | None:
     """Return the client's distribution, or None if the code is on the path without installation."""
-    from importlib.metadata import distributions
-
     return next(iter(distributions(name="ottla", path=_module_search_path())), None)
 
 
@@ -152,9 +152,6 @@ def _extra_install_arguments(client: Distribution | None, extra: str) -> list[st
     The server requires the client. The arguments give the source of both, because the installer
     might otherwise look for the client in a package index.
     """
-    from urllib.parse import urlsplit
-    from urllib.request import url2pathname
-
     origin = json.loads((client.read_text("direct_url.json") if client else None) or "{}")
     url = origin.get("url", "")
     repository = _UNKNOWN_REPOSITORY
@@ -198,9 +195,6 @@ def _find_server_source(client: Path) -> Path | None:
 
 def _fits_this_python(wheel: Path) -> bool:
     """Return whether a compiled wheel's name has a platform tag that this Python accepts."""
-    import platform
-    import sysconfig
-
     is_free_threaded = sysconfig.get_config_var("Py_GIL_DISABLED")
     if sys.implementation.name != "cpython" or is_free_threaded or sys.maxsize < 2**32:
         return False

@@ -27,6 +27,9 @@ from importlib import import_module
 from io import FileIO
 from pathlib import Path
 from typing import Any, Final, NamedTuple, cast
+lazy import ctypes
+lazy import subprocess
+lazy import tempfile
 
 from ottla.core.errors import OttlaError
 
@@ -309,8 +312,6 @@ def read_without_waiting(
 
 @functools.cache
 def _preadv2_of_libc() -> Any:
-    import ctypes
-
     function = getattr(ctypes.CDLL(None, use_errno=True), "preadv64v2", None)
     if function is not None:
         number = ctypes.c_int
@@ -323,8 +324,6 @@ def _preadv_through_libc(
     descriptor: int, buffers: Sequence[bytearray | memoryview], position: int, flags: int
 ) -> int:
     """Call preadv with flags through libc. A Python for an old libc (conda-forge's) lacks that."""
-    import ctypes
-
     if (function := _preadv2_of_libc()) is None:
         raise OSError(errno.EOPNOTSUPP, "this system has no preadv2")
     vectors = [
@@ -608,8 +607,6 @@ def private_temporary_file(data: bytes) -> Iterator[str]:
             file.flush()
             yield f"/proc/self/fd/{file.fileno()}"
         return
-    import tempfile
-
     with tempfile.TemporaryDirectory() as folder:
         path = Path(folder, "secret")
         path.write_bytes(data)
@@ -752,7 +749,6 @@ def _has_procfs() -> bool:
 
 def end_with_parent(parent: int) -> None:
     """End this process, without any clean-up, as soon as its parent `parent` has ended."""
-    import ctypes
 
     def watch() -> None:
         while os.getppid() == parent:
@@ -823,8 +819,6 @@ def set_process_name(name: str) -> None:
 
 def _command_output(*command: str) -> str | None:
     """Return what a system program prints, independent of time zone and language, or None."""
-    import subprocess
-
     try:
         return subprocess.run(
             command,

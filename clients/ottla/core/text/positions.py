@@ -22,6 +22,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from datetime import UTC, date, datetime, timedelta, timezone, tzinfo
 from typing import Final, Literal
+lazy from zoneinfo import ZoneInfo
 
 from ottla.core.errors import ConfigError
 from ottla.core.text.units import parse_duration_ms
@@ -315,8 +316,6 @@ def _parse_zone(match: re.Match[str]) -> tzinfo:
         return timezone(-distance if offset["sign"] == "-" else distance)
     # Abbreviations are refused: CST and IST each name three zones.
     if re.fullmatch(r"[A-Za-z]+(/[-+\w]+){1,2}", name, re.ASCII):
-        from zoneinfo import ZoneInfo
-
         try:
             return ZoneInfo(name)
         except KeyError, ValueError, OSError:

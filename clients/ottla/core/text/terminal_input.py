@@ -19,6 +19,7 @@ import warnings
 from collections.abc import Iterator
 from importlib import import_module
 from typing import Any, BinaryIO, Final, cast
+lazy import getpass
 
 from ottla.core.errors import ConfigError
 
@@ -68,8 +69,6 @@ def read_standard_input(bytes_max: int = -1) -> bytes:
 
 def ask_password(prompt: str) -> str:
     """Read one line from the terminal without showing it. Raises EOFError for Ctrl-D."""
-    import getpass
-
     try:
         # Without a terminal that can hide the input, getpass warns and then reads it visibly.
         with warnings.catch_warnings(action="error", category=getpass.GetPassWarning):

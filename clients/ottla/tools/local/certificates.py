@@ -17,6 +17,9 @@ from typing import Final
 from ottla.core.errors import ConfigError, OttlaError
 from ottla.core.system.separate_server import python_with_libraries
 from ottla.tools.local.plan import CERTIFIED_HOSTS
+lazy from ottla.core.certificates.folder import CertificateFolder
+lazy from ottla.core.certificates.issuing import create, renew
+lazy from ottla.core.certificates.names import NodeNames, identity
 
 _VALIDITY: Final = timedelta(days=365)
 _AUTHORITY_VALIDITY: Final = timedelta(days=3650)
@@ -46,10 +49,6 @@ def write_certificates(folder: Path, node_ids: Sequence[int]) -> None:
 
 
 def _write_in_this_process(folder: Path, node_ids: Sequence[int]) -> None:
-    from ottla.core.certificates.folder import CertificateFolder
-    from ottla.core.certificates.issuing import create, renew
-    from ottla.core.certificates.names import NodeNames, identity
-
     certificates = CertificateFolder(folder)
     now = datetime.now(UTC)
     missing = [

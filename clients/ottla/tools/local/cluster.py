@@ -35,7 +35,7 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from ottla.core.errors import ConfigError, OttlaError
 from ottla.core.system.operating_system import require_posix
@@ -61,9 +61,8 @@ from ottla.tools.local.secure_files import (
     remove_secure_files,
     write_secure_files,
 )
-
-if TYPE_CHECKING:
-    from ottla.client.security import Security
+lazy from ottla.client.security import Security
+lazy from ottla.tools.local.readiness import why_broker_not_ready, why_not_ready
 
 STATE_FILE = "cluster.json"
 IGNORE_FILE = ".gitignore"
@@ -375,9 +374,6 @@ class LocalCluster:
 
     def reasons(self, node_id: int) -> list[str]:
         """Return why a node is not ready, or an empty list if it is ready."""
-        # This imports the client, which `ottla down` and `ottla logs` do not need.
-        from ottla.tools.local.readiness import why_broker_not_ready, why_not_ready
-
         if self.process(node_id) is None:
             return ["it is stopped"]
         if address := self.plan.http_address(node_id):

@@ -31,15 +31,13 @@ import subprocess
 import tempfile
 from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from ottla.core.errors import OttlaError
 from ottla.tools.local.temporary import TemporaryFolder
 from ottla.tools.local.unpatched import connect, monotonic, sleep
-
-if TYPE_CHECKING:
-    from ottla.tools.local.cluster import LocalCluster
-    from ottla.tools.local.processes import ProcessIdentity
+lazy from ottla.tools.local.cluster import LocalCluster
+lazy from ottla.tools.local.processes import ProcessIdentity
 
 EXEMPT_CLIENT_ID: Final = "ottla-testing"
 """Requests with this client id are never failed or delayed."""

@@ -25,16 +25,15 @@ import secrets
 import shutil
 from collections.abc import Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
+lazy import ssl
 
 from ottla.core.system.private_files import ignore_in_git
 from ottla.tools.local import failover_settings
 from ottla.tools.local.certificates import write_certificates
 from ottla.tools.local.folder_lock import private
 from ottla.tools.local.plan import ADMINISTRATOR, CERTIFICATES, ClusterPlan
-
-if TYPE_CHECKING:
-    from ottla.client.security import Security
+lazy from ottla.client.security import Security
 
 CLIENT_FILE: Final = "client.toml"
 CLIENTS: Final = "clients"
@@ -88,10 +87,6 @@ def remove_secure_files(directory: Path) -> None:
 
 def administrator(directory: Path) -> Security:
     """Return the administrator's identity, for clients in this process."""
-    import ssl
-
-    from ottla.client.security import Security
-
     return Security(
         user=ADMINISTRATOR,
         password=administrator_password(directory),

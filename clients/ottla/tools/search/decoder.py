@@ -25,6 +25,8 @@ from ottla.schemas.wire import Framed, unframe
 from ottla.tools.search.json_text import PARSED_BYTES_MAX, is_json
 from ottla.tools.search.schemas import LibraryNeeded, Schemas, SchemaSource
 from ottla.tools.search.shown import FormatError, Shown
+lazy from ottla.tools.search.avro_format import decode, parse_schema
+lazy from ottla.tools.search.offsets_format import decode_key, decode_value
 
 FORMATS: Final = ("auto", "json", "text", "avro", "hex")
 OFFSETS_TOPIC: Final = "__consumer_offsets"
@@ -91,8 +93,6 @@ class Decoder:
         self._format = value_format
         self._explicit_schema = None
         if schema_text.strip():
-            from ottla.tools.search.avro_format import parse_schema
-
             try:
                 self._explicit_schema = parse_schema(schema_text)
             except FormatError as error:
@@ -259,8 +259,6 @@ class Decoder:
 
         Raises FormatError.
         """
-        from ottla.tools.search.avro_format import decode
-
         if note := _too_large_to_decode_note(data):
             raise FormatError(note)
         if self._explicit_schema is not None:
@@ -353,8 +351,6 @@ def _show_text_or_hex(data: bytes | None, value_format: str, note: str | None = 
 
 
 def _decode_offsets_record(key: bytes, value: bytes | None) -> Shown:
-    from ottla.tools.search.offsets_format import decode_key, decode_value
-
     data = key if value is None else value
     try:
         return Shown("Kafka", data, decode_key(key) if value is None else decode_value(key, value))

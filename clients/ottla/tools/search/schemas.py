@@ -21,6 +21,7 @@ from ottla.schemas.state import Content, RegistryState, Version
 from ottla.tools.search.json_text import parse
 from ottla.tools.search.shown import FormatError
 from ottla.tools.search.topic_log import TopicLog
+lazy from ottla.schemas.delegation import parse_codec
 
 KEPT_BYTES_MAX: Final = 256 * 1024 * 1024
 COMPILED_MAX: Final = 100
@@ -258,8 +259,6 @@ def schema_key(value: object) -> bytes | None:
 
 
 def _compile(content: Content, referenced: dict[str, str]) -> Decode:
-    from ottla.schemas.delegation import parse_codec
-
     schema = parse_codec(content.kind, content.text, referenced)
 
     def decode_payload(payload: bytes) -> str:

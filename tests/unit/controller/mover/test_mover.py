@@ -9,7 +9,7 @@ import pytest
 
 from controller.generated import control_pb2
 from controller.generated import metadata_pb2 as pb
-from controller.mover import mover, rounds
+from controller.mover import mover
 from tests.support.controller.service_harness import Harness, running_service
 from tests.support.virtual_time import on_virtual_time
 
@@ -78,7 +78,7 @@ async def test_a_jump_of_the_clock_makes_no_broker_dead() -> None:
 async def test_an_error_of_the_planner_ends_no_controller(monkeypatch: pytest.MonkeyPatch) -> None:
     async with running_service(enable) as harness:
         with monkeypatch.context() as patch:
-            patch.setattr(rounds, "decide_round", None)
+            patch.setattr(mover, "decide_round", None)
             await harness.live_broker(1)
             await asyncio.sleep(2)
             assert harness.service.mover.healing_status.state == "blocked"

@@ -23,7 +23,7 @@ def test_a_missing_or_old_server_is_explained(
     monkeypatch.chdir(tmp_path)
     if not is_installed:
         hide_server(monkeypatch, tmp_path)
-    monkeypatch.setattr("importlib.metadata.entry_points", lambda **_: ())
+    monkeypatch.setattr("ottla.cli.recovery.offline_archive.entry_points", lambda **_: ())
     result = ottla(*command.split(), "--archive", str(tmp_path))
     assert result.code == 1
     assert reason in result.errors

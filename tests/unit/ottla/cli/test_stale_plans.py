@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from ottla.cli.moves import goals, reassign
+from ottla.cli.moves import reassign
 from ottla.cli.recovery import backup
 from ottla.cli.resources import apply, config, group_offsets, schema, topic_deletion
 from ottla.client.admin import Admin
@@ -133,7 +133,7 @@ def test_a_confirmed_file_does_not_reach_another_topic(
 def test_confirmed_losses_do_not_reach_another_topic(
     ottla, replace_topic_during_prompt, monkeypatch
 ):
-    monkeypatch.setattr(goals, "require_goal_support", lambda admin: None)
+    monkeypatch.setattr(reassign, "require_goal_support", lambda admin: None)
     monkeypatch.setattr(Admin, "move_losses", lambda *_: [Loss("t", 0, "offsets 5 to 7")])
     replace_topic_during_prompt(reassign)
     assert "nothing is changed, because" in ottla("reassign", "give-up", "3", "--execute").errors

@@ -52,7 +52,7 @@ def test_a_password_from_a_file(ottla: CommandLine, kafka: AccessKafka, tmp_path
 
 def test_a_password_is_asked_for_twice(kafka: AccessKafka, monkeypatch: pytest.MonkeyPatch) -> None:
     typed = iter(["one", "one", "one", "other"])
-    monkeypatch.setattr("ottla.core.text.terminal_input.ask_password", lambda prompt: next(typed))
+    monkeypatch.setattr("ottla.cli.security.user.ask_password", lambda prompt: next(typed))
     for stream in (sys.stdin, sys.stderr):
         monkeypatch.setattr(stream, "isatty", lambda: True, raising=False)
     assert user._new_password("alice", None, generate=False) == "one"
