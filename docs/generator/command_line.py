@@ -19,7 +19,8 @@ COMMON_OPTIONS = {"--help", "--bootstrap", "--cluster", "--json"}
 
 SHARED = (
     *("BROKER", "GROUP", "NAME", "TOPIC", "USER"),
-    *("--data", "--dry-run", "--execute", "--names", "--registry", "--throttle", "--yes"),
+    *("--data", "--detach", "--dry-run", "--execute", "--names", "--out", "--registry"),
+    *("--throttle", "--topic", "--yes"),
 )
 """Parameters whose most frequent meaning is in the table of shared parameters."""
 SHARED_LINK = "[Shared parameters](#shared-parameters)"
@@ -29,9 +30,11 @@ LINKED_WORDS_MIN = 12
 GUIDES = {
     "ottla acl": "deploy/access-control.md",
     "ottla apply": "operate/topics-as-code.md",
+    "ottla audit": "operate/audit-log.md",
     "ottla backup": "operate/backup.md",
     "ottla broker": "operate/moving.md",
     "ottla certs": "deploy/certificates.md",
+    "ottla config": "operate/topics-and-groups.md",
     "ottla consume": "start/records.md",
     "ottla deploy": "deploy/machines.md",
     "ottla dlt": "develop/dead-letters.md",
@@ -40,9 +43,14 @@ GUIDES = {
     "ottla healing": "operate/healing.md",
     "ottla mirror": "deploy/mirroring.md",
     "ottla produce": "start/records.md",
+    "ottla quota": "operate/topics-and-groups.md",
+    "ottla reassign": "operate/moving.md",
     "ottla recover": "operate/recovery.md",
     "ottla restore": "operate/backup.md",
+    "ottla schema": "start/records.md",
     "ottla scrub": "operate/damage.md",
+    "ottla test-cluster": "develop/testing.md",
+    "ottla top": "operate/operating.md",
     "ottla topic": "operate/topics-and-groups.md",
     "ottla upgrade": "operate/upgrading.md",
     "ottla user": "deploy/authentication.md",
@@ -78,7 +86,7 @@ this machine. `ottla-server` runs one node ([operating](../operate/operating.md)
   `backup prune --now`, `backup repair`, `backup retire`, `backup take-over`, `recover controller`
   and `recover brokers`.
 - **Units.** Sizes and durations can have units: `50MB`, `7d`.
-- **Examples** are in each command's `--help`, and on the page to which a group below links.
+- **More examples** are in each command's `--help`, and on the page to which a group below links.
 - `ottla --install-completion` adds completion to your shell.
 """
 
@@ -162,13 +170,14 @@ def _command_section(name: str, command: Any, explained_in: dict[Row, str]) -> s
     `explained_in` has the link for each such parameter. The command's new ones are added to it.
     """
     first, rest, examples = _split_help(command)
+    example = examples.partition("\n")[0]
     parts = [f"## {name}\n", f"{first}\n"]
     if rest:
         parts.append(f"{rest}\n")
     if name in GUIDES:
         parts.append(f"[Examples](../{GUIDES[name]})\n")
-    elif examples not in ("", name) and name.rpartition(" ")[0] not in GUIDES:
-        parts.append(f"```\n{examples}\n```\n")
+    elif example not in ("", name) and name.rpartition(" ")[0] not in GUIDES:
+        parts.append(f"```\n{example}\n```\n")
     rows = _rows(command)
     repeated = _repeated_rows(rows, explained_in)
     own = [row for row in rows if row not in repeated.get(explained_in.get(row, ""), ())]
