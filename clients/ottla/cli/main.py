@@ -11,9 +11,10 @@ import os
 import sys
 import traceback
 from collections.abc import Sequence
+from contextlib import redirect_stderr, redirect_stdout
 from functools import cache
 from importlib import import_module
-from typing import Annotated
+from typing import Annotated, TextIO
 lazy from importlib.metadata import version
 
 import typer
@@ -77,26 +78,21 @@ def main() -> None:
 
 def run_process_arguments() -> int:
     """Run the command in `sys.argv` and return its exit code."""
-    _replace_closed_streams()
     for stream in (sys.stdout, sys.stderr):
         if isinstance(stream, io.TextIOWrapper):
             # A character that the terminal's encoding lacks must not end a command half way.
             stream.reconfigure(errors="replace")
-    return run(sys.argv[1:])
-
-
-def _replace_closed_streams() -> None:
-    """Replace each standard stream that the caller has closed, for which Python has None.
-
-    /dev/null is opened in the wrong direction, so that its use fails as on a closed descriptor.
-    """
-    for name, mode, flags in (
-        ("stdin", "r", os.O_WRONLY),
-        ("stdout", "w", os.O_RDONLY),
-        ("stderr", "w", os.O_WRONLY),  # Remarks are dropped, and fail no command.
+    # Python has None for a stream that the caller has closed. A result then fails as on a closed
+    # descriptor, because /dev/null is opened for reading. Remarks are dropped.
+    with (
+        redirect_stdout(sys.stdout or _open_null(os.O_RDONLY)),
+        redirect_stderr(sys.stderr or _open_null(os.O_WRONLY)),
     ):
-        if getattr(sys, name) is None:
-            setattr(sys, name, os.fdopen(os.open(os.devnull, flags), mode, encoding="utf-8"))
+        return run(sys.argv[1:])
+
+
+def _open_null(flags: int) -> TextIO:
+    return os.fdopen(os.open(os.devnull, flags), "w", encoding="utf-8")
 
 
 def run(arguments: Sequence[str]) -> int:

@@ -98,6 +98,8 @@ def _stdin_is_not_dev_null() -> bool:
     The cluster is deleted when standard input ends. Go programs and shells may give a child process
     /dev/null as its input, which ends at once. The cluster must keep running in that case.
     """
+    if sys.stdin is None:
+        return False
     return not os.path.samestat(os.fstat(sys.stdin.fileno()), os.stat(os.devnull))
 
 

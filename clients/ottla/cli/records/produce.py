@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable, Iterator
 from enum import StrEnum
 from io import BufferedReader, BytesIO
 from pathlib import Path
-from typing import Annotated, cast
+from typing import Annotated
 
 import typer
 lazy from rich.console import Console
@@ -44,6 +44,7 @@ from ottla.core.errors import ConfigError, OttlaError
 from ottla.core.text.terminal_input import (
     TYPED_LINE_BYTES_MAX,
     TruncatedLineError,
+    standard_input,
     untruncated_input,
 )
 lazy from ottla.cli.records.key_field import KeyField
@@ -631,7 +632,7 @@ def _flush_and_summarize(deliveries: Deliveries, unit: str) -> str:
 def _open_input(file: Path | None) -> Iterator[tuple[BufferedReader, int | None]]:
     """Yield the stream to read, and its size if that is known."""
     if file is None or str(file) == "-":
-        yield cast(BufferedReader, sys.stdin.buffer), None
+        yield standard_input(), None
         return
     try:
         stream = open(file, "rb")  # noqa: SIM115

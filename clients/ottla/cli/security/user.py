@@ -822,7 +822,7 @@ def _new_password(name: str, file: str | None, *, generate: bool) -> str:
         return secrets.token_urlsafe(GENERATED_BYTES)
     if file is not None:
         return read_secret(file, warn_once)
-    if not (sys.stdin.isatty() and sys.stderr.isatty()):
+    if not (sys.stdin is not None and sys.stdin.isatty() and sys.stderr.isatty()):
         raise ConfigError(
             f"{visible(name)} needs a password: add --generate or --new-password-file FILE"
         )

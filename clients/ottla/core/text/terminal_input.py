@@ -58,10 +58,17 @@ def untruncated_input(stream: BinaryIO) -> Iterator[io.BufferedReader]:
         raise
 
 
+def standard_input() -> io.BufferedReader:
+    """Return standard input. Raises ConfigError if the caller has closed it."""
+    if sys.stdin is None:
+        raise ConfigError("cannot read standard input: it is closed")
+    return cast(io.BufferedReader, sys.stdin.buffer)
+
+
 def read_standard_input(bytes_max: int = -1) -> bytes:
     """Read standard input to its end, or up to `bytes_max`. Raises ConfigError."""
     try:
-        with untruncated_input(sys.stdin.buffer) as stream:
+        with untruncated_input(standard_input()) as stream:
             return stream.read(bytes_max)
     except OSError as error:
         raise ConfigError(f"cannot read standard input: {error.strerror}") from None

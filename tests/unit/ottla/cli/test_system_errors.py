@@ -33,8 +33,8 @@ def test_a_full_disk_behind_standard_output_is_named(ottla, capsys, line):
 @pytest.mark.parametrize(
     ("name", "line", "error"),
     [
-        ("stdin", "produce t", "cannot read the input: Bad file descriptor; nothing was sent"),
-        ("stdin", "apply -", "cannot read standard input: Bad file descriptor"),
+        ("stdin", "produce t", "cannot read standard input: it is closed"),
+        ("stdin", "apply -", "cannot read standard input: it is closed"),
         ("stdout", "topic list", "cannot write to standard output: Bad file descriptor"),
     ],
 )
@@ -44,7 +44,6 @@ def test_a_closed_standard_stream_is_named(ottla, capsys, name, line, error):
         patch.setattr(sys, "argv", ["ottla", *line.split()])
         patch.setattr(sys, name, None)
         assert main.run_process_arguments() != 0
-        getattr(sys, name).close()
     assert capsys.readouterr().err == f"error: {error}\n"
 
 
