@@ -24,7 +24,6 @@ from ottla.cli.options import connection_options
 from ottla.cli.plugins import PluginGroup
 from ottla.cli.terminal.help import with_plain_help
 from ottla.cli.terminal.output import fail, flush, note, say, visible
-from ottla.cli.typer_version import check_typer_click_versions
 from ottla.core.errors import OttlaError, ProtocolError
 from ottla.core.text.characters import invisible_warning
 lazy from ottla.cli.nodes import local
@@ -98,7 +97,6 @@ def _open_null(flags: int) -> TextIO:
 def run(arguments: Sequence[str]) -> int:
     """Run one command and return its exit code."""
     try:
-        check_typer_click_versions()
         for number, argument in enumerate(arguments, start=1):
             if warning := invisible_warning(f"argument {number}", argument):
                 note(f"warning: {warning}.")
