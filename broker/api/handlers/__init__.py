@@ -12,8 +12,6 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from functools import partial
-from importlib import import_module
 from typing import Final
 
 from broker.api.handlers import (
@@ -39,6 +37,15 @@ logger = logging.getLogger(__name__)
 
 PRELOAD_DELAY_SECONDS: Final = 5.0
 PRELOAD_PAUSE_SECONDS: Final = 0.02
+_PRELOADED_MODULES: Final = (
+    "broker.api.audit.audit",
+    "broker.api.handlers.calls.serving",
+    "broker.schemas.follower",
+    "broker.schemas.store",
+    "broker.shares.state.machine",
+    "encodings.utf_16_be",  # for Java's hash of a group id
+)
+"""Modules that requests need, but that no handler imports."""
 """The pause after each rare handler is loaded. Loading all at once would delay clients by 50 ms."""
 
 _STANDARD_HANDLERS: Final[tuple[Handler, ...]] = (
@@ -150,14 +157,11 @@ async def preload_handlers() -> None:
         await compute_in_thread(all_kinds)
     except Exception:
         logger.exception("cannot load the rare kinds of groups")
-    try:
-        await compute_in_thread(partial(import_module, "broker.api.audit.audit"))
-    except Exception:
-        logger.exception("cannot load the audit log")
-    try:
-        await import_in_thread("broker.api.handlers.calls.serving")
-    except Exception:
-        logger.exception("cannot load the table of calls")
+    for name in _PRELOADED_MODULES:
+        try:
+            await import_in_thread(name)
+        except Exception:
+            logger.exception("cannot load %s", name)
 
 
 def load_all_handlers() -> tuple[HandlerSpec, ...]:

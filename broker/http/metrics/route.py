@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Callable, Iterable, Sequence
+from importlib import import_module
 from typing import Any, Final
 
 from broker.http.metrics.activity import ScrapeHistory
@@ -56,6 +57,8 @@ class MetricsRoute:
         self._access = access or MonitoringAccess()
         self._scrapes = FairShareBudget(SCRAPES_PER_ADDRESS_MAX)
         self._collectors: list[Collector] = []
+        self._modules: list[str] = []
+        """The modules that the collectors use."""
         self._disks: list[Callable[[], Iterable[Headroom]]] = []
         self._page: MetricsPage | None = None
         self._lock = asyncio.Lock()
@@ -106,6 +109,7 @@ class MetricsRoute:
             return broker_families(broker, logs, server, compaction, clock, history)
 
         self._collectors.append(collect)
+        self._modules.append("broker.http.metrics.broker")
 
     def add_disks(self, headroom: Callable[[], Iterable[Headroom]]) -> None:
         """Add the disks of one role, broker or controller.
@@ -119,6 +123,7 @@ class MetricsRoute:
 
         if not self._disks:
             self._collectors.append(collect)
+            self._modules.append("broker.http.metrics.disks")
         self._disks.append(headroom)
 
     def add_load(self, report: Callable[[], BrokerLoad], *, is_open: bool) -> None:
@@ -128,6 +133,7 @@ class MetricsRoute:
             return load_families(report(), has_token=self._access.has_token, is_open=is_open)
 
         self._collectors.append(collect)
+        self._modules.append("broker.http.metrics.load")
 
     def add_controller(self, quorum: RaftMetadataLog, service: ControllerService) -> None:
         self._access.cluster_has_acls = lambda: bool(service.image.state.acls)
@@ -137,8 +143,11 @@ class MetricsRoute:
             return controller_families(quorum, service, names_topics=names_topics)
 
         self._collectors.append(collect)
+        self._modules.append("broker.http.metrics.controller")
 
     def _import_metrics_page(self) -> MetricsPage:
         """Import everything that a page needs. It takes a tenth of a second, so it runs in a
         thread."""
+        for name in self._modules:
+            import_module(name)
         return MetricsPage(self._collectors, self._started)
