@@ -7,7 +7,6 @@ Kafka shows it as 22 characters of URL-safe base64 without padding.
 from __future__ import annotations
 
 import base64
-import binascii
 import random
 import re
 from typing import TypeAlias
@@ -23,6 +22,7 @@ AUDIT_TOPIC = "__ottla_audit"
 """The default of `audit.log.topic`. Only brokers write it, and only administrators read it."""
 START_CLIENT_ID = "ottla-up"
 """The client id with which the start of a local cluster restores the preferred leaders."""
+_UUID_TEXT = re.compile(r"[a-zA-Z0-9_+/-]{22}")  # also the standard alphabet of base64
 _TOPIC_NAME = re.compile(r"[a-zA-Z0-9._-]+")
 
 
@@ -33,13 +33,9 @@ def uuid_text(value: Uuid) -> str:
 
 def uuid_from_text(text: str) -> Uuid:
     """Parse the result of `uuid_text`. Raises ValueError if the text is not a UUID."""
-    try:
-        value = base64.urlsafe_b64decode(text + "==")
-    except (binascii.Error, ValueError) as error:
-        raise ValueError(f"not a base64 UUID: {text!r}") from error
-    if len(value) != 16 or len(text) != 22:
+    if not _UUID_TEXT.fullmatch(text):
         raise ValueError(f"not a base64 UUID of 22 characters: {text!r}")
-    return value
+    return base64.b64decode(text.replace("-", "+").replace("_", "/"), padded=False)
 
 
 def random_uuid(source: random.Random) -> Uuid:

@@ -17,6 +17,11 @@ def test_uuid_text_goes_both_ways() -> None:
     assert uuid_from_text(uuid_text(value)) == value
 
 
+@pytest.mark.filterwarnings("error")
+def test_a_uuid_in_the_standard_alphabet_of_base64_is_read_without_a_warning() -> None:
+    assert uuid_from_text("+/" * 10 + "AA") == uuid_from_text("-_" * 10 + "AA")
+
+
 def test_no_uuid_starts_with_a_dash() -> None:
     source = random.Random(1)
     assert not any(uuid_text(random_uuid(source)).startswith("-") for _ in range(2000))
