@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Sequence
+from itertools import batched
 from typing import Final
 
 from controller.generated import metadata_pb2 as pb
@@ -124,8 +125,8 @@ class ReplicaDirectoryReporter:
                 self._in_flight.add((log.topic_id, log.partition))
 
         await run_one_step_per_loop_turn(steps_for_each(self._logs.logs(), compare, LOGS_PER_STEP))
-        for start in range(0, len(changes), CHANGES_PER_REPORT_MAX):
-            await self._send(changes[start : start + CHANGES_PER_REPORT_MAX])
+        for chunk in batched(changes, CHANGES_PER_REPORT_MAX):
+            await self._send(chunk)
         self._in_flight.clear()
 
     def _unreported_change(self, log: Log) -> pb.DirectoryChange | None:

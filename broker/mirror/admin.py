@@ -11,6 +11,7 @@ import contextlib
 import random
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from itertools import batched
 from typing import Final
 
 from broker.control.admin import LOCAL_METADATA_WAIT_MS
@@ -142,9 +143,9 @@ class MirrorAdmin:
         Return the errors, by topic id.
         """
         errors: dict[Uuid, ProtocolError] = {}
-        for start in range(0, len(topics), TOPICS_PER_COMMAND_MAX):
+        for chunk in batched(topics, TOPICS_PER_COMMAND_MAX):
             message = pb.FollowTopics()
-            for change in topics[start : start + TOPICS_PER_COMMAND_MAX]:
+            for change in chunk:
                 message.topics.add(
                     topic_id=change.topic_id,
                     partition_count=change.partition_count,

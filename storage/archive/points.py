@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterable
+from itertools import batched
 from typing import Final, NamedTuple
 
 from storage.archive import layout
@@ -148,11 +149,8 @@ class MissingObjectFinder:
                 (entry, partition.start_offset) for entry in partition.extents if entry.is_page
             ]
             await asyncio.sleep(0)
-        for first in range(0, len(pages), _CONCURRENT_READS_MAX):
-            reads = (
-                self._missing_keys_of_page(*page)
-                for page in pages[first : first + _CONCURRENT_READS_MAX]
-            )
+        for chunk in batched(pages, _CONCURRENT_READS_MAX):
+            reads = (self._missing_keys_of_page(*page) for page in chunk)
             missing_keys.update(*await asyncio.gather(*reads))
         return sorted(missing_keys)
 

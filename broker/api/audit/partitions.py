@@ -10,7 +10,7 @@ from __future__ import annotations
 import dataclasses
 from collections import defaultdict, deque
 from collections.abc import Iterator, Sequence
-from itertools import groupby
+from itertools import batched, groupby
 from typing import Any, Final, NamedTuple, TypeAlias
 
 from broker.api.audit.summary import SHOWN_LIST_ITEMS_MAX
@@ -92,8 +92,7 @@ def group_leaves_by_error(
     for leaf in paced(found):
         by_error[leaf.error].append(leaf)
     for error, same_error in by_error.items():
-        for start in range(0, len(same_error), SHOWN_LIST_ITEMS_MAX):
-            chunk = same_error[start : start + SHOWN_LIST_ITEMS_MAX]
+        for chunk in batched(same_error, SHOWN_LIST_ITEMS_MAX):
             yield (
                 error,
                 _copy_with_only_leaves(part, [leaf.path for leaf in chunk]),

@@ -10,6 +10,7 @@ import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Iterator, Sequence
 from dataclasses import replace
+from itertools import batched
 from typing import Any, Final, TypeAlias
 
 from broker.archive.notes import OperatorNotes, join_names
@@ -341,8 +342,8 @@ class Verifier:
             )
 
         group_ids = [*is_share_by_group]
-        for start in range(0, len(group_ids), GROUPS_AT_ONCE):
-            await asyncio.gather(*map(read, group_ids[start : start + GROUPS_AT_ONCE]))
+        for chunk in batched(group_ids, GROUPS_AT_ONCE):
+            await asyncio.gather(*map(read, chunk))
         return source_offsets, local_offsets, source_groups.forbidden
 
     async def _list_groups(self, _: Any) -> dict[str, bool]:

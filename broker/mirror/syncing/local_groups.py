@@ -11,6 +11,7 @@ import asyncio
 from collections import Counter
 from collections.abc import Collection
 from dataclasses import dataclass, field
+from itertools import batched
 from typing import Any, Final
 
 from broker.coordinators.groups.requests import FetchRequest
@@ -68,8 +69,7 @@ async def _count_offsets(
     """Return each group's number of offsets in `topics`, and the groups that have consumed here."""
     listed = await context.groups.list_groups()
     counts, consumed_locally = Counter[str](), []
-    for start in range(0, len(listed), GROUPS_AT_ONCE):
-        chunk = listed[start : start + GROUPS_AT_ONCE]
+    for chunk in batched(listed, GROUPS_AT_ONCE):
         results = await asyncio.gather(
             *(_locally_moved_flags(context, group, topics) for group in chunk)
         )

@@ -22,7 +22,7 @@ from ottla.app.errors import CallTimeoutError
 ABANDONED_MAX: Final = 32
 """With this many abandoned threads, a listener starts no further call."""
 _POLL_SECONDS: Final = 0.02
-_UNSET: Final = object()
+_UNSET = sentinel("_UNSET")
 
 _FunctionQueue: TypeAlias = "SimpleQueue[Callable[[], object] | None]"
 

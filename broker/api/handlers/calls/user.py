@@ -14,6 +14,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Sequence
 from functools import cache, partial
+from itertools import batched
 from typing import Final
 
 from broker.api.handlers.calls.serving import CallContext, CallHandler
@@ -297,13 +298,13 @@ async def remove_tokens(context: CallContext, user: UserName) -> tuple[int, ...]
     controller, principal = context.services.controller, f"User:{user.name}"
     await controller.catch_up.wait(CONTROLLER_TIMEOUT_MS)
     token_ids = (await describe_access(context, user)).own_tokens
-    for start in range(0, len(token_ids), IN_FLIGHT_COMMANDS_MAX):
+    for chunk in batched(token_ids, IN_FLIGHT_COMMANDS_MAX):
         removals = (
             await_controller(
                 controller.tokens.expire(token_id, principal, -1, CONTROLLER_TIMEOUT_MS),
                 CONTROLLER_TIMEOUT_MS,
             )
-            for token_id in token_ids[start : start + IN_FLIGHT_COMMANDS_MAX]
+            for token_id in chunk
         )
         await asyncio.gather(*removals)
     return ()

@@ -20,6 +20,7 @@ from collections import OrderedDict, deque
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextvars import copy_context
+from itertools import batched
 from typing import Final
 
 from ottla.app.admission import Admission
@@ -332,8 +333,7 @@ class Delivery:
         for observer in context.services.observers:
             observer.handled(context.listener, len(jobs), work.seconds)
         jobs_by_record_id = {id(job.original): job for job in jobs}
-        for start in range(0, len(work.outputs), _WRITES_PER_LOOP_STEP_MAX):
-            outputs = work.outputs[start : start + _WRITES_PER_LOOP_STEP_MAX]
+        for outputs in batched(work.outputs, _WRITES_PER_LOOP_STEP_MAX):
             refusals = await asyncio.gather(*map(context.writer.answer, outputs))
             for output, refusal in zip(outputs, refusals, strict=True):
                 if refusal is not None:
@@ -392,8 +392,7 @@ class Delivery:
     async def _write_and_accept(
         self, jobs: list[Job], write: Callable[[Job], Awaitable[None]]
     ) -> None:
-        for start in range(0, len(jobs), _WRITES_PER_LOOP_STEP_MAX):
-            part = jobs[start : start + _WRITES_PER_LOOP_STEP_MAX]
+        for part in batched(jobs, _WRITES_PER_LOOP_STEP_MAX):
             await asyncio.gather(*map(write, part))
             await self._accept(part)
 

@@ -59,7 +59,7 @@ LIST_CHARACTERS_MAX: Final = 32_000
 The limit leaves room for the other arguments within ARGUMENT_CHARACTERS_MAX.
 """
 POLL_MS: Final = 500
-_CALL_STILL_PENDING: Final = object()
+_CALL_STILL_PENDING = sentinel("_CALL_STILL_PENDING")
 """The result of an attempt while the broker is still working on the call."""
 
 

@@ -9,6 +9,7 @@ such as draining a broker, from which the controller derives moves.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
+from itertools import batched
 
 from ottla.client.administration.calls import send_call
 from ottla.client.administration.features import finalized_level
@@ -111,8 +112,7 @@ def give_up(
 
 
 def _split_into_calls(assignments: Sequence[Assignment]) -> Iterator[tuple[Assignment, ...]]:
-    for start in range(0, len(assignments), PARTITIONS_MAX):
-        yield tuple(assignments[start : start + PARTITIONS_MAX])
+    return batched(assignments, PARTITIONS_MAX)
 
 
 def _call[ResultT](

@@ -19,6 +19,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
+from itertools import batched
 from typing import Final
 
 from ottla.client.configs import ResourceKind
@@ -139,11 +140,8 @@ def _fetch_consumer_idle_times(
         _activity_key(member, key) for member in members for key in member.partitions
     ]
     report = {}
-    for at in range(0, len(client_partitions), _NAMES_PER_REQUEST):
-        names = [
-            client_partition.entry_name
-            for client_partition in client_partitions[at : at + _NAMES_PER_REQUEST]
-        ]
+    for chunk in batched(client_partitions, _NAMES_PER_REQUEST):
+        names = [client_partition.entry_name for client_partition in chunk]
         # Ottla's brokers report these times as if they were settings of the group.
         resource = DescribeConfigsResource(ResourceKind.GROUP, group.group_id, names)
         try:

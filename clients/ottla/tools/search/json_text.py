@@ -17,7 +17,7 @@ PARSED_BYTES_MAX: Final = 1_100_000
 """The largest value that is parsed, inclusive. It is above Kafka's default limit of a record.
 Parsing holds the GIL for up to 0.1 s.
 """
-NOT_JSON: Final = object()
+NOT_JSON = sentinel("NOT_JSON")
 
 _TOKEN_PATTERN: Final = re.compile(
     r'"[^"\\]*(?:\\.[^"\\]*)*"|\{\s*\}|\[\s*\]|[][{},:]|[^][{},:"\s]+', re.S
