@@ -81,8 +81,8 @@ class GroupWithOffsets:
         """Plan a reset. Raises Problem.
 
         `text` is the target as the user typed it, such as `earliest`, an offset, a time, or a
-        *cursor* of partition:offset pairs. If `topic` is None, the plan covers all topics of the
-        group.
+        *cursor* of partition:offset pairs. If `topic` is None, the plan covers all partitions of
+        the group's topics.
         """
         partition_count = None if topic is None else len(self._user.topic(topic).partitions)
         to = parse_position(text, now_ms=round(time.time() * 1000), partitions=partition_count)
@@ -152,7 +152,8 @@ class GroupWithOffsets:
         elif cursor is not None:
             raise Problem(422, "name the topic of this cursor; a time of day is 'today 10:30'")
         else:
-            chosen = [row.key for row in self.rows]
+            topics = self._describe_topics([row.key for row in self.rows])
+            chosen = sorted((t.name, p.index) for t in topics for p in t.partitions)
         if not chosen:
             raise Problem(
                 422, f"group '{self.group.group_id}' has no offsets that you may see; name a topic"

@@ -32,7 +32,7 @@ def test_earliest_is_the_log_start_when_the_plan_is_applied(page, admin, topic):
     page.goto(f"/console/group/reset?id={topic}&to=earliest")
     admin.delete_records({(topic, 0): 5})
     assert "The offsets are reset" in apply_plan(page)
-    assert admin.committed_offsets(topic) == {(topic, 0): 5}
+    assert admin.committed_offsets(topic) == {(topic, 0): 5, (topic, 1): 0, (topic, 2): 0}
 
 
 def test_a_time_whose_records_are_deleted_gets_a_new_plan(page, admin, topic):
@@ -41,7 +41,7 @@ def test_a_time_whose_records_are_deleted_gets_a_new_plan(page, admin, topic):
     assert "whose log starts at 5" in apply_plan(page)
     assert admin.committed_offsets(topic) == {(topic, 0): 8}
     assert "The offsets are reset" in apply_plan(page)
-    assert admin.committed_offsets(topic) == {(topic, 0): 5}
+    assert admin.committed_offsets(topic) == {(topic, 0): 5, (topic, 1): 0, (topic, 2): 0}
 
 
 def test_a_topic_that_is_created_again_gets_a_new_plan(page, cluster, http, admin, topic):
@@ -69,4 +69,4 @@ def test_a_commit_in_another_topic_gets_a_new_plan_for_all_topics(page, cluster,
     assert "offsets have changed" in text
     assert other in text
     apply_plan(page)
-    assert admin.committed_offsets(topic) == {(topic, 0): 0, (other, 0): 0}
+    assert admin.committed_offsets(topic) == {(topic, i): 0 for i in range(3)} | {(other, 0): 0}

@@ -50,14 +50,14 @@ CHANGING = [
     "kafka-consumer-groups.sh --delete --group NAME-a --group NAME-ab",
     "kafka-consumer-groups.sh --delete-offsets --topic NAME-a --group NAME-a",
     "kafka-consumer-groups.sh --delete-offsets --group NAME-a --topic NAME-a:1",
-    f"{_RESET} --all-topics --to-earliest --execute",
+    f"{_RESET} --topic NAME-a --to-earliest --execute",
     f"{_RESET} --topic NAME-a --to-latest --execute",
     f"{_RESET} --topic NAME-a:0 --to-offset 99 --execute",
     f"{_RESET} --topic NAME-a --shift-by -1 --execute",
 ]
 PREVIEWING = [
-    f"{_RESET} --all-topics --to-earliest --dry-run",
-    f"{_RESET} --all-topics --to-latest",
+    f"{_RESET} --topic NAME-a --to-earliest --dry-run",
+    f"{_RESET} --topic NAME-a --to-latest",
 ]
 CONSUMING = [
     "kcat -C -t NAME -e -q",

@@ -48,7 +48,7 @@ TESTED_OPTIONS: Final = {
         "--delete-offsets --bootstrap-server --group --topic"
     ),
     ("kafka-consumer-groups", "group reset-offsets"): (
-        "--reset-offsets --bootstrap-server --group --topic --all-topics --to-earliest --to-latest "
+        "--reset-offsets --bootstrap-server --group --topic --to-earliest --to-latest "
         "--to-offset --shift-by --execute --dry-run"
     ),
     ("kcat", "consume"): "-C -b -t -p -e -q -c -f -K -o=beginning",
@@ -71,7 +71,7 @@ _DIFFERENCE_NOTES_BY_COMMAND: Final = {
     "group delete-offsets": "With --execute, Ottla deletes the offsets without asking.",
     "group export-offsets": "Ottla leaves out the partitions in which the group has no offset.",
     "group reset-offsets": (
-        "Ottla also sets offsets for a topic or group that has none yet. It refuses a file that "
+        "Ottla also sets offsets for partitions that have none yet. It refuses a file that "
         "lacks partitions of the group, or has an offset beyond the log."
     ),
     "config set": "Ottla asks first on a terminal if the change may remove records.",

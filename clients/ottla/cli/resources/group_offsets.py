@@ -329,7 +329,7 @@ def _read_reset_group(admin: Admin, group_id: str, *, share: bool) -> _ResetGrou
 def _partitions_to_reset(
     admin: Admin, group: _ResetGroup, topics: list[str]
 ) -> list[TopicPartition]:
-    """Return the partitions that `topics` selects, or else all partitions of the group."""
+    """Return the partitions that `topics` selects, or else all those of the group's topics."""
     if topics:
         return _resolve_partitions(admin, topics)
     if group.is_new:
@@ -339,7 +339,8 @@ def _partitions_to_reset(
         )
     refuse_undescribable_topics(admin, group.group_id, is_share=group.is_share)
     if partitions := existing(admin, sorted({*group.committed, *group.share_lags})):
-        return partitions
+        described = admin.describe_topics(sorted({name for name, _ in partitions}))
+        return sorted((topic.name, p.index) for topic in described for p in topic.partitions)
     raise typer.BadParameter(
         f"group {group.group_id} has committed no offsets; name the topics with --topic"
     )

@@ -136,6 +136,17 @@ def test_where_a_group_goes_on(ottla: CommandLine, how: list[str], new: list[int
     assert ottla.kafka.committed == {("t", index): new[index] for index in range(2)}
 
 
+@pytest.mark.parametrize(
+    ("how", "new"), [("--to-latest", 10), ("--shift-by 3", 3), ("--shift-by -3", 0)]
+)
+def test_a_reset_of_all_topics_covers_a_partition_without_an_offset(
+    ottla: CommandLine, how: str, new: int
+) -> None:
+    del ottla.kafka.committed["t", 1]
+    ottla("group", "reset-offsets", "readers", "--all-topics", *how.split(), "--execute")
+    assert ottla.kafka.committed["t", 1] == new
+
+
 def test_the_plan_shows_lag_and_difference(ottla: CommandLine) -> None:
     del ottla.kafka.committed["t", 1]
     plan = ("group", "reset-offsets", "readers", "--topic", "t", "--to-offset", "3")

@@ -52,7 +52,7 @@ def test_an_export_has_the_forms_of_kafkas_tool(ottla):
 
 def test_a_plan_is_exported_without_a_change(ottla):
     done = ottla(*RESET, "--all-topics", "--to-latest", "--export")
-    assert (done.text, ottla.kafka.committed) == ("t,0,10\nt,1,10\n", BEFORE)
+    assert (done.text, ottla.kafka.committed) == ("t,0,10\nt,1,10\nt,2,10\n", BEFORE)
 
 
 def test_an_export_names_the_deleted_topics_that_it_leaves_out(ottla):
