@@ -148,7 +148,7 @@ def show_retry_plan(request: PageRequest) -> TemplateView:
     if "sent" in request.query:
         counts = {
             field: parse_number(request.query.get(field, ""), "the count") or 0
-            for field in ("sent", "skipped")
+            for field in ("sent", "skipped", "held")
         }
         return TemplateView("retried.html", {"name": name, **counts})
     chosen_offsets, conditions = _selected_offsets(request.query), _filter_parameters(request)
@@ -186,6 +186,8 @@ def execute_retry(request: PageRequest) -> PageResult:
     name = request.user.topic(request.path["topic"]).name
     offsets = _selected_offsets({"letters": request.form.get("letters", "")})
     selection, report = _selection(request, name, offsets), Report()
+    # The selection lacks the letters that the plan holds back, so the report does not count them.
+    held = parse_number(request.form.get("held", ""), "the count")
     basis = request.form.get("basis", "")
     refuse_stale_form(request.user, basis, _NOTHING_SENT, _NEW_PLAN_ADVICE)
     try:
@@ -203,11 +205,8 @@ def execute_retry(request: PageRequest) -> PageResult:
             "plan_url": _link_to_plan(request),
         }
         return TemplateView("retried.html", values)
-    return Redirect(
-        link(
-            f"/dead-letters/{name}/retry", sent=report.sent.total(), skipped=report.skipped or None
-        )
-    )
+    sent, skipped = report.sent.total(), report.skipped or None
+    return Redirect(link(f"/dead-letters/{name}/retry", sent=sent, skipped=skipped, held=held))
 
 
 def _link_to_plan(request: PageRequest, **changes: object) -> str:

@@ -26,7 +26,11 @@ from ottla.tools.search import Decoder, Shown
 EXCERPT_CHARACTERS_MAX: Final = 120
 DELIVERY_SECONDS: Final = 20.0
 """How long a page waits for a destination that does not accept its records."""
-_STALE_REASON: Final = "letters of this plan are already finished, or their records have changed"
+_STALE_REASON: Final = (
+    "letters of this plan are already finished, their records have changed, or their keys have "
+    "newer values"
+)
+_NEWER_VALUE_REASON: Final = "a record of this plan could now replace a newer value of its key"
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,7 +91,7 @@ def execute_plan(options: ClientOptions, selection: Selection, digest: str, repo
     # fences a retry that is running.
     plan = plan_retry(options, selection, None)
     if plan.digest != digest:
-        raise StalePlanError(_STALE_REASON)
+        raise StalePlanError(_NEWER_VALUE_REASON if plan.report.held_back else _STALE_REASON)
     remaining = deque(plan.step_digests.values())
 
     def check(steps: Iterable[RetryStep]) -> None:

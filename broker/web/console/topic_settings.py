@@ -85,6 +85,7 @@ def show(request: PageRequest) -> TemplateView:
 
 def change(request: PageRequest) -> Redirect:
     topic, name = shown_topic(request), request.form.get("name", "")
+    _refuse_changed_setting(request, topic.name, name)
     value = (
         None
         if "restore" in request.form
@@ -103,6 +104,20 @@ def shown_topic(request: PageRequest) -> TopicDescription:
     if basis := request.form.get("basis"):
         refuse_stale_form(request.user, basis, "nothing is changed", "check the topic below")
     return topic
+
+
+def _refuse_changed_setting(request: PageRequest, topic: str, name: str) -> None:
+    """Raise Problem 409 if the setting has another value than the form showed."""
+    if "shown" not in request.form:
+        return
+    for entry in topics.settings_of(request.user, topic) or ():
+        if entry.name == name and (entry.value or "") != request.form["shown"]:
+            current = _value_text(name, entry.value) if entry.value else "an empty value"
+            raise Problem(
+                409,
+                f"nothing is changed, because {name} was set to {current} after this form was "
+                "opened; send the form again to replace that value, or cancel",
+            )
 
 
 def _require_confirmation(form: Mapping[str, str], question: str | None) -> None:

@@ -293,6 +293,8 @@ class Report:
     problems: list[Problem] = field(default_factory=list)
     held_back: int = 0
     """The number of letters that keep waiting because their keys may have newer values."""
+    overwriting: int = 0
+    """The number of records that could replace newer values. Only a dry run counts them."""
     skipped_superseded: int = 0
     skipped_unsendable: int = 0
     unconfirmed: int = 0
@@ -321,6 +323,7 @@ class RetryStep:
     problem: Problem | None = None
     duplicates: int = 0
     is_skipped_superseded: bool = False
+    may_overwrite: bool = False
     finished_letter: tuple[int, int] | None = None
     """The partition and offset of the selected letter that this step sends or skips."""
 
@@ -391,7 +394,13 @@ def retry(
             )
             _check_offsets_retention(admin, filter(None, first_letters))
         planner = _Planner(
-            admin, selection, retried, survey_reader, originals_reader, uncommitted_reader
+            admin,
+            selection,
+            retried,
+            survey_reader,
+            originals_reader,
+            uncommitted_reader,
+            is_dry_run=not execute,
         )
         for steps in _group_into_transactions(planner.steps(reader, ranges)):
             if before_commit is not None:
@@ -445,9 +454,12 @@ class _Planner:
         survey_reader: Reader,
         originals_reader: Reader,
         uncommitted_reader: Reader,
+        *,
+        is_dry_run: bool,
     ) -> None:
         self._admin = admin
         self._selection = selection
+        self._checks_keys = is_dry_run or not selection.include_superseded
         self._progress = dict(retried)
         self._survey_reader = survey_reader
         self._source_readers = originals_reader, uncommitted_reader
@@ -551,8 +563,9 @@ class _Planner:
         if groups[0] in siblings.sent_for:
             return RetryStep(progress, duplicates=1)
         record = self._originals.restore(letter)
-        if (step := self._step_if_superseded(letter, record, progress_after)) is not None:
-            return step
+        superseded_step = self._step_if_superseded(letter, record, progress_after)
+        if superseded_step is not None and not self._selection.include_superseded:
+            return superseded_step
         for index, offset, group in siblings.letters:
             other = (letter.topic, index)
             before = progress.get(other) or self._progress.get(other, Progress())
@@ -563,7 +576,10 @@ class _Planner:
                 groups.append(group)
         siblings.sent_for += tuple(groups)
         return RetryStep(
-            progress, self._addressed(letter, record, groups), duplicates=len(groups) - 1
+            progress,
+            self._addressed(letter, record, groups),
+            duplicates=len(groups) - 1,
+            may_overwrite=superseded_step is not None,
         )
 
     def _step_if_superseded(
@@ -618,7 +634,7 @@ class _Planner:
         return replace(record, headers=tuple(headers))
 
     def _needs_check(self, record: Original) -> bool:
-        return not self._selection.include_superseded and self._may_be_compacted(record)
+        return self._checks_keys and self._may_be_compacted(record)
 
     def _may_be_compacted(self, record: Original) -> bool:
         policy = self._cleanup_policy(record.destination[0])
@@ -713,6 +729,7 @@ def _add_to_report(report: Report, steps: list[RetryStep]) -> None:
     for step in steps:
         report.duplicates += step.duplicates
         report.held_back += step.is_held_back
+        report.overwriting += step.may_overwrite
         report.skipped_superseded += step.is_skipped_superseded
         if step.record:
             report.sent[step.record.destination] += 1

@@ -128,3 +128,30 @@ def test_a_setting_does_not_reach_a_topic_that_is_created_again(http, admin, top
     admin.create_topic(topic, 1)
     wait_until(lambda: hidden_fields(http.get(url)).get("basis") not in (None, form["basis"]))
     assert "created again" in web.text_of(http.post(url, data={**form, "value": "1 d"}))
+
+
+def test_a_form_does_not_overwrite_a_setting_that_has_changed_since_it_was_opened(http, topic):
+    url = f"/console/topics/{topic}/settings?edit=max.message.bytes"
+    form = hidden_fields(http.get(url))
+    web.ok(http.patch(f"/v1/topics/{topic}", json={"settings": {"max.message.bytes": "777"}}))
+    wait_until(lambda: hidden_fields(http.get(url))["shown"] == "777")
+    refusal = http.post(url, data={**form, "value": "2 MB"})
+    assert refusal.status_code == 409
+    assert "max.message.bytes was set to 777" in web.text_of(refusal)
+    assert http.post(url, data={**hidden_fields(refusal), "value": "2 MB"}).status_code == 303
+
+
+def test_a_reset_of_all_topics_covers_a_partition_without_an_offset(http, admin, topic):
+    def planned(**fields):
+        return web.ok(http.post(f"/v1/groups/{topic}/reset", json={"to": "latest", **fields}))
+
+    assert planned() == planned(topic=topic)
+
+
+def test_the_form_of_a_deleted_record_does_not_offer_to_open_it_again(http, admin, topic):
+    url = f"/console/topics/{topic}/produce?copy=0:3"
+    form = hidden_fields(http.get(url))
+    admin.delete_records({(topic, 0): 5})
+    text = web.text_of(http.post(url, data=form))
+    assert "has no record at offset 3" in text
+    assert "Open the form again" not in text

@@ -123,6 +123,7 @@ def test_a_plan_without_records_names_its_reason_and_leads_to_a_plan_that_skips(
     assert "Records to send: 1." in text_of(plan)
     overwriting = follow(http, plan, "Plan to overwrite newer values")
     assert "Records to send: 2." in text_of(overwriting)
+    assert "Records that could replace newer values: 1." in text_of(overwriting)
     ticked = follow(http, http.get(f"{url}/retry?letters=&0:1=on"), "Plan to skip unsendable")
     assert confirmation_of(ticked)["letters"] == "0:1"
     plan = follow(http, plan, "Plan to skip superseded letters")
@@ -133,6 +134,27 @@ def test_a_plan_without_records_names_its_reason_and_leads_to_a_plan_that_skips(
     assert values == [b"old", b"new", b"good", b"good"]
     badges = re.findall(r'class="badge[^"]*">(done|skipped)<', http.get(f"{url}?all=on").text)
     assert badges == ["done", "skipped", "skipped"]
+
+
+def test_a_retry_names_newer_values_when_it_is_refused_and_when_letters_keep_waiting(
+    cluster, admin, http
+):
+    topic = cluster.fresh_topic(partitions=1)
+    web.ok(http.patch(f"/v1/topics/{topic}", json={"settings": {"cleanup.policy": "compact"}}))
+    admin.create_topic(f"{topic}-dlt", 1)
+    url = f"/console/dead-letters/{topic}-dlt/retry"
+    with Producer(cluster.bootstrap) as producer:
+        for offset, key in enumerate((b"a", b"b")):
+            producer.send(topic, b"old", key, timestamp_ms=5)
+            headers = spring_listener_failure(topic, 0, offset)
+            producer.send(f"{topic}-dlt", b"old", key, headers=headers)
+        producer.flush()
+        plan = http.get(url)
+        producer.send(topic, b"new", b"a")
+    assert "could now replace a newer value of its key" in confirm(http, plan)
+    result = confirm(http, http.get(url))
+    assert "Records sent again: 1." in result
+    assert "keep waiting, because their records could replace newer values: 1." in result
 
 
 @pytest.mark.parametrize(

@@ -156,6 +156,8 @@ def print_report(report: Report, selection: Selection, *, executed: bool, as_jso
             say(f"  This letter and the later ones of partition {problem.partition} keep waiting.")
     send, skip = ("Sent", "Skipped") if executed else ("Would send", "Would skip")
     say(f"{send} {_count_with_noun(report.sent.total(), 'record')}.")
+    if report.overwriting:
+        say(f"{report.overwriting} of them could replace a newer value of the key.")
     if report.unconfirmed:
         say(
             f"The outcome is unknown for {_count_with_noun(report.unconfirmed, 'further record')}. "
