@@ -25,7 +25,7 @@ _METADATA_READING_PATH_SECTIONS: Final = """
     /console /console/login /console/password /console/users /console/rights /console/quotas
     /console/topics /console/dead-letters /console/schemas /console/schema /console/groups
     /console/group /console/transactions /console/brokers /console/reassignments /console/mirrors
-    /console/consoles /console/audit /console/clients
+    /console/consoles /console/audit /console/clients /console/deleted-topics
     /v1/topics /v1/groups
     / /v1/metadata /subjects /schemas /compatibility /config /mode /contexts"""
 NEEDS_CURRENT_METADATA_BY_SECTION: Final[Mapping[str, bool]] = {
