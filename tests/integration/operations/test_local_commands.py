@@ -77,6 +77,8 @@ def test_the_life_of_a_cluster(user: User) -> None:
     assert "already runs" in user.ottla("up").error
 
     user.well("topic", "create", "orders", "--partitions", "3")
+    # The first change adds the partition of the audit log.
+    wait_until(lambda: "created topic orders" in user.ottla("audit").output)
     user.well("produce", "orders", "--key-separator", ":", stdin="a:one\nb:two\nc:three\n")
     seen = user.well("status", "--json").json
     assert [broker["state"] for broker in seen["brokers"]] == ["up"] * 3
@@ -91,7 +93,7 @@ def test_the_life_of_a_cluster(user: User) -> None:
     assert "9/9" in shown
     assert all(address in shown for address in http)
     assert user.well("doctor").output == (
-        "✓ All is well: all 3 brokers answer; each of 3 partitions has a leader and all its "
+        "✓ All is well: all 3 brokers answer; each of 4 partitions has a leader and all its "
         "replicas in sync.\n"
         "Hint: the cluster has no backup; stop it, and add one with the option --archive of "
         "'ottla up'.\n"
