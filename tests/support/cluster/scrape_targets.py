@@ -57,7 +57,7 @@ def compose(name: str, folder: Path) -> Targets:
 
 
 def up(name: str, folder: Path) -> Targets:
-    return _of_job(prometheus_config(ClusterPlan("id", plan_ports(3, 9092)), None), name, folder)
+    return _of_job(prometheus_config(ClusterPlan("id", plan_ports(3, 9092))), name, folder)
 
 
 def deploy(name: str, folder: Path) -> Targets:
