@@ -150,7 +150,10 @@ def test_the_printed_commands_suffice(shop, caplog):
         "write,create topic:NAME.jobs.NAME.workers.retry",
     ],
 )
-def test_a_refused_start_names_the_command_that_was_left_out(shop, words):
+def test_a_refused_start_names_the_command_that_was_left_out(shop, words, monkeypatch):
+    # A start waits only briefly for the relay, which logs the command if it is refused later.
+    monkeypatch.setattr("ottla.app.relay.runner._REACH_SECONDS", 60)
+    monkeypatch.setattr("ottla.app.relay.runner._START_SECONDS_MAX", 60)
     command = shop.grant_all_but(words)
     with pytest.raises(OttlaError) as raised:
         asyncio.run(shop.app.start())
