@@ -12,7 +12,7 @@ labels:
 images:
 - name: ottla
   newName: ottla
-  newTag: 0.9.0
+  newTag: 0.10.0
 configMapGenerator:
 - name: ottla-scripts
   files:
