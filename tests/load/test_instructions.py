@@ -2,6 +2,9 @@
 
 Names, comments and formatting do not change the count. To find a rise, compare
 `python -m tests.benchmark.instructions.sequence --details` with that of `main`.
+
+These tests need the whole machine. If a step takes longer than the controllers' heartbeat, that
+periodic work counts as a part of every step.
 """
 
 import sys
@@ -36,7 +39,7 @@ def cluster():
 
 @pytest.mark.parametrize("case", CASES, ids=lambda case: case.name)
 def test_the_instructions_of_a_record_do_not_rise_by_a_tenth(cluster, case):
-    # On a busy machine, periodic work falls into most steps, but not into all.
+    # On a slow machine, periodic work falls into most steps, but not into all.
     step = count_step(cluster, case, rank=1)
     assert (
         INSTRUCTIONS[case.name] / 2 < step.instructions.total() < 1.1 * INSTRUCTIONS[case.name]
