@@ -37,16 +37,20 @@ logger = logging.getLogger(__name__)
 
 PRELOAD_DELAY_SECONDS: Final = 5.0
 PRELOAD_PAUSE_SECONDS: Final = 0.02
+"""The pause after each rare handler is loaded. Loading all at once would delay clients by 50 ms."""
 _PRELOADED_MODULES: Final = (
     "broker.api.audit.audit",
+    "broker.api.configs.host",
     "broker.api.handlers.calls.serving",
+    "broker.api.handlers.calls.user",
     "broker.schemas.follower",
     "broker.schemas.store",
+    "broker.schemas.validation",
     "broker.shares.state.machine",
     "encodings.utf_16_be",  # for Java's hash of a group id
+    "greenlet",
 )
 """Modules that requests need, but that no handler imports."""
-"""The pause after each rare handler is loaded. Loading all at once would delay clients by 50 ms."""
 
 _STANDARD_HANDLERS: Final[tuple[Handler, ...]] = (
     produce.HANDLER,

@@ -35,6 +35,7 @@ from broker.http.site.logs import collect_log_offsets_and_sizes
 from broker.http.site.messages import AccessRules, ConsumerGroupLags, Disk, Health, TopicRow
 from broker.http.site.moves import move_rows
 from broker.http.site.problems import Problem
+from broker.schemas.rights import actions_of
 from broker.server.settings import NodeSettings
 from controller.metadata.state import BrokerRegistration, TopicMetadata
 from ottla.core.addresses import SERVING_BROKER, Address
@@ -45,7 +46,6 @@ from ottla.core.identifiers import AUDIT_TOPIC
 from ottla.core.text.units import time_text
 from ottla.tools.local.doctor import HIDDEN_TOPICS_LABEL, diagnose
 from storage.process.slicing import Work, for_each_in_slices, paced, pause, run_coroutine
-lazy from broker.schemas.rights import actions_of
 
 AUDIT_PART_BYTES: Final = 512 * 1024
 _NO_AUDIT_LINES: Final = messages.AuditFilePart("", 0, b"")

@@ -29,10 +29,10 @@ from ottla.protocol.calls.backup import (
     RestoreRequest,
     Selection,
 )
+from storage.process.interpreter import import_in_thread
 from storage.process.slicing import Work, paced
 lazy from broker.api.handlers.services import BrokerServices
 lazy from broker.archive import reports
-lazy from broker.archive.reports import describe_points
 lazy from broker.archive.service import Archive
 
 CATCH_UP_TIMEOUT_MS: Final = 10_000
@@ -56,6 +56,7 @@ async def handle_archive_call(
             f"broker {services.node_id} has no archive: set ottla.archive.url on all brokers and "
             "restart them, or start a local cluster with 'ottla up --archive DIR'",
         )
+    await import_in_thread("broker.archive.reports")
     if action is not Action.LIST:
         # Raise an error if the cluster's `metadata.version` is too low for the archive.
         check_archive_supported(services.metadata.state)
@@ -150,7 +151,8 @@ async def _find_restore_point(archive: Archive, name: str) -> RestorePoint | Non
         return None
     matching_points = (point for point in manifest.points if name and point.name == name)
     return next(
-        iter(await Work(partial(describe_points, manifest.cluster_id, matching_points))), None
+        iter(await Work(partial(reports.describe_points, manifest.cluster_id, matching_points))),
+        None,
     )
 
 
@@ -167,7 +169,7 @@ async def _create_restore_point(
     if validate_only:
         return []
     point = await archive.create_point(name)
-    return describe_points(point.manifest_key.partition("/")[0], [point])
+    return reports.describe_points(point.manifest_key.partition("/")[0], [point])
 
 
 async def _forget_restore_point(archive: Archive, name: str, validate_only: bool) -> RestorePoint:

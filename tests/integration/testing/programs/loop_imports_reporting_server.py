@@ -1,13 +1,14 @@
 """A server that lists the modules which its event loop imports after the preloading."""
 
 import asyncio
+import os
 import pathlib
 import sys
 import traceback
 
 import ottla_server
 
-report = pathlib.Path(sys.argv.pop(1))
+report = pathlib.Path(sys.argv.pop(1), str(os.getpid()))
 ottla_server.add_to_path()
 import broker.api.handlers as handlers
 
