@@ -159,6 +159,11 @@ class Utf8Stream:
                     f"is not {encoding}; use --encoding {marked_encoding}"
                 )
             encoding, chunk = marked_encoding, chunk[mark_bytes:]
+        elif encoding in ("utf-16", "utf-32"):
+            raise InvalidLineError(
+                "line 1 has no byte-order mark; name the byte order, as in --encoding "
+                f"{encoding}-le"
+            )
         if encoding not in (None, "utf-8"):
             self._decoder = codecs.getincrementaldecoder(encoding)()
         return chunk

@@ -143,7 +143,6 @@ def read_rows(path: str) -> list[OffsetRow]:
 
 def _split_lines(text: str, name: str) -> Iterator[tuple[int, list[str]]]:
     """Yield the number and the cells of each line that is not blank."""
-    text = text.replace("\n\ufeff", "\n")  # A joined file may begin with a byte-order mark.
     # The separator before the last cell of the first line cannot be part of a name.
     first_line = re.sub(r'"[^"]*"', "x", text).strip().partition("\n")[0]
     separator = max(",;\t", key=first_line.rfind)

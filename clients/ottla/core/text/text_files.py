@@ -1,4 +1,7 @@
-"""Reads text files, which must be UTF-8. A byte-order mark is dropped, and line ends become LF."""
+"""Reads text files, which must be UTF-8. Line ends become LF.
+
+A byte-order mark is dropped at the start of each line, since files may have been joined.
+"""
 
 from __future__ import annotations
 
@@ -44,10 +47,11 @@ def decode_text(
             f"{name} contains zero bytes, so it is UTF-16 or not text; save the file as UTF-8"
         )
     try:
-        return io.TextIOWrapper(io.BytesIO(data), "utf-8-sig", errors).read()
+        text = io.TextIOWrapper(io.BytesIO(data), "utf-8-sig", errors).read()
     except UnicodeDecodeError as error:
         line = len(error.object[: error.end].splitlines())
         raise ConfigError(
             f"{name}, line {line}: the byte 0x{error.object[error.start]:02X} is not UTF-8; "
             "save the file as UTF-8"
         ) from None
+    return text.replace("\n\ufeff", "\n")

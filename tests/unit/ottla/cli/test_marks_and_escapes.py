@@ -43,6 +43,13 @@ def test_a_mark_that_fits_the_named_encoding_is_removed(produce, real, named):
     assert (done.code, sent) == (0, ["Zürich"])
 
 
+@pytest.mark.parametrize("named", ["utf-16", "utf-32"])
+def test_an_encoding_without_a_byte_order_needs_a_mark(produce, named):
+    done, sent = produce("Zürich\n".encode(f"{named}-le"), "--encoding", named)
+    assert (done.code, sent) == (1, [])
+    assert f"name the byte order, as in --encoding {named}-le" in done.errors
+
+
 def test_a_joined_file_in_utf8_is_not_read_in_the_named_encoding(produce):
     data = "Genève\n".encode("cp1252") + "Zürich\n".encode("utf-8-sig")
     done, sent = produce(data, "--encoding", "cp1252")

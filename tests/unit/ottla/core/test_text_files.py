@@ -15,6 +15,7 @@ TEXT = 'log.dirs = "/srv/Öfen"\nnode.id = 1\n'
         TEXT.encode("utf-8-sig"),
         TEXT.replace("\n", "\r\n").encode(),
         TEXT.replace("\n", "\r").encode(),
+        b"".join(line.encode("utf-8-sig") for line in TEXT.splitlines(keepends=True)),
     ],
 )
 def test_a_byte_order_mark_and_line_ends_do_not_change_the_text(data, tmp_path):
