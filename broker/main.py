@@ -171,7 +171,7 @@ def main(
     if options.brokers is not None and (options.exit_with_parent or options.test_control):
         parser.error("--brokers cannot be used with --exit-with-parent")
     if options.new_cluster_id:
-        print(uuid_text(random_uuid(random.SystemRandom())))  # noqa: T201
+        _print_lines(uuid_text(random_uuid(random.SystemRandom())))
         return
     signal.signal(signal.SIGTERM, _exit_immediately)
     user = options.add_user or os.environ.get(_ADD_USER_VARIABLE)
@@ -249,6 +249,17 @@ def _exit_immediately(*_: object) -> NoReturn:
     os._exit(0)
 
 
+def _print_lines(*lines: str) -> None:
+    """Print a result. Exits with 1 if that fails, unless the reader has only closed its pipe."""
+    try:
+        print(*lines, sep="\n", flush=True)  # noqa: T201
+    except OSError as error:
+        # Otherwise Python would flush the buffer at exit, and fail again.
+        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
+        if not isinstance(error, BrokenPipeError):
+            _fail(f"cannot write to standard output: {error.strerror}", EXIT_FAILED)
+
+
 def _fail(message: str, code: int) -> NoReturn:
     if logs_json_to_stderr():
         logger.error("%s", message)
@@ -305,10 +316,10 @@ def _check_and_print_settings(nodes: Sequence[LoadedSettings[NodeSettings]]) -> 
     for warning in dict.fromkeys([*_unknown_variable_warnings(nodes[0]), *warnings]):
         print(f"warning: {without_secrets(warning)}", file=sys.stderr)  # noqa: T201
     first_node_lines = nodes[0].describe()
-    print(*first_node_lines, sep="\n")  # noqa: T201
+    _print_lines(*first_node_lines)
     for node in nodes[1:]:
         differing_lines = (line for line in node.describe() if line not in first_node_lines)
-        print(f"\nbroker {node.settings.node_id} differs in:", *differing_lines, sep="\n")  # noqa: T201
+        _print_lines("", f"broker {node.settings.node_id} differs in:", *differing_lines)
 
 
 def _fork_brokers(

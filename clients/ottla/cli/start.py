@@ -32,6 +32,8 @@ def main() -> None:
 
 
 def _run() -> int:
-    from ottla.cli.main import run_process_arguments  # noqa: PLC0415
-
+    try:
+        from ottla.cli.main import run_process_arguments  # noqa: PLC0415
+    except KeyboardInterrupt:
+        return 130
     return run_process_arguments()

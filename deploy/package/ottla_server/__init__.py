@@ -55,7 +55,10 @@ def main() -> None:
     note_installed_files(["ottla", "broker", "controller", "storage"])
     from ottla.core.system.dataclass_cache import cached_dataclasses
 
-    with cached_dataclasses("main"):
-        from broker.main import main
+    try:
+        with cached_dataclasses("main"):
+            from broker.main import main
 
-    main()
+        main()
+    except KeyboardInterrupt:
+        sys.exit(130)

@@ -1,5 +1,6 @@
 from __future__ import annotations
 
+import contextlib
 import hmac
 import os
 import signal
@@ -276,3 +277,20 @@ def test_check_only_warns_of_default_folders(tmp_path, capsys, monkeypatch):
     assert code == 0
     assert "warning: log.dirs is not set" in errors
     assert f"{tmp_path}/data/metadata; set metadata.log.dir to an absolute path" in errors
+
+
+@pytest.mark.skipif(not os.path.exists("/dev/full"), reason="needs /dev/full")
+@pytest.mark.parametrize("option", ["--new-cluster-id", "--check"])
+def test_a_full_disk_behind_standard_output_is_named(option, tmp_path, capsys):
+    (config := tmp_path / "node.toml").write_text(SETTINGS)
+    with open("/dev/full", "w", encoding="utf-8") as full, contextlib.redirect_stdout(full):
+        code, _, errors = run(capsys, option, "--config", str(config))
+    assert code == 1
+    assert errors.endswith("error: cannot write to standard output: No space left on device\n")
+
+
+def test_a_closed_pipe_is_no_error(capsys):
+    reader, writer = os.pipe()
+    os.close(reader)
+    with open(writer, "w", encoding="utf-8") as pipe, contextlib.redirect_stdout(pipe):
+        assert run(capsys, "--new-cluster-id") == (0, "", "")

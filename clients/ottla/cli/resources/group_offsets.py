@@ -235,14 +235,20 @@ def reset_offsets(
             )
             plan = {**plan, **check_basis(admin, basis)}
             _apply(admin, group, plan)
-    if json_output:
-        print_json(_plan_document(group, logs, plan, execute=execute))
-    elif export:
-        offset_files.print_csv(offset_files.csv_text({group_id: plan}, with_group=False))
-        note(_outcome_text(group, plan, execute=execute))
-    else:
-        _print_plan(group, logs, plan)
-        say(_outcome_text(group, plan, execute=execute))
+    outcome = _outcome_text(group, plan, execute=execute)
+    try:
+        if json_output:
+            print_json(_plan_document(group, logs, plan, execute=execute))
+        elif export:
+            offset_files.print_csv(offset_files.csv_text({group_id: plan}, with_group=False))
+            note(outcome)
+        else:
+            _print_plan(group, logs, plan)
+            say(outcome)
+    except typer.Exit:  # standard output has failed
+        if execute:
+            note(outcome)
+        raise
 
 
 def delete_offsets(

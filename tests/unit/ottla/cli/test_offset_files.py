@@ -1,11 +1,13 @@
 """Offsets are exported, set from a file or another group, and restored after a reset."""
 
+import contextlib
 import csv
 import os
 import shlex
 
 import pytest
 
+from ottla.cli import main
 from ottla.client.admin import Admin
 from ottla.core.errors import ErrorCode
 from ottla.core.text.offset_lists import parse_offset_lists, undo_arguments
@@ -208,3 +210,17 @@ def test_the_arguments_of_a_large_undo_fit_the_limit_of_linux():
     words = undo_arguments("g", offsets)
     assert max(map(len, words)) < 128 * 1024
     assert parse_offset_lists(words[4::2]) == offsets
+
+
+@pytest.mark.skipif(not os.path.exists("/dev/full"), reason="needs /dev/full")
+def test_a_reset_whose_output_fails_still_shows_how_to_undo_it(ottla, capsys):
+    with open("/dev/full", "w", encoding="utf-8") as full, contextlib.redirect_stdout(full):
+        assert main.run([*RESET, "--topic", "t:0,1", "--to-earliest", "--execute"]) == 1
+    error, outcome, command = capsys.readouterr().err.splitlines()
+    assert (error, outcome) == (
+        "error: cannot write to standard output: No space left on device",
+        "Done. To undo it:",
+    )
+    assert ottla.kafka.committed != BEFORE
+    run_printed(ottla, command)
+    assert ottla.kafka.committed == BEFORE

@@ -9,7 +9,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from ottla.cli import main
+from ottla.cli import main, start
 from ottla.cli.nodes import up
 from ottla.cli.records import line_input, produce
 from ottla.core.errors import OttlaError
@@ -70,3 +70,15 @@ def test_a_node_that_ends_by_itself_does_not_hide_why_a_start_failed(monkeypatch
     cluster.kill.side_effect = [OttlaError("node 2 does not run"), None]
     up._undo_start(cluster, set())
     cluster.kill.assert_called_with(3)
+
+
+def test_ctrl_c_during_the_imports_ends_without_a_traceback(monkeypatch):
+    class InterruptedModule:
+        def __getattr__(self, name):
+            raise KeyboardInterrupt
+
+    with monkeypatch.context() as patch:
+        patch.setitem(sys.modules, "ottla.cli.main", InterruptedModule())
+        patch.setattr(sys, "argv", ["ottla", "consume"])
+        with pytest.raises(SystemExit, match="130"):
+            start.main()
