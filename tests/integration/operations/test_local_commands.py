@@ -232,6 +232,7 @@ def test_a_taken_port_is_named_and_nothing_is_left(user: User, distance: int) ->
         done = user.ottla("up", "--detach", "--brokers", "1", "--port", port)
     assert done.code == 1
     assert f"port {int(port) + distance} on 127.0.0.1 is taken by another program" in done.error
+    assert (f"a broker on port {port} needs it too" in done.error) == (distance != 0)
     assert done.error.partition("ottla up --port ")[2][:4].isdigit()
     assert not (user.folder / ".ottla").exists()
 

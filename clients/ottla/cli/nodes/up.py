@@ -88,7 +88,8 @@ def up(
             max=65535,
             metavar="PORT",
             help="Port of the first broker. A new cluster has 9092. The console, health and "
-            "metrics are 1,000 higher, or 1,500 to avoid a port of the default cluster.",
+            "metrics are 1,000 higher, or 1,500 to avoid a port of the default cluster. "
+            "Each node also takes two internal ports.",
         ),
     ] = None,
     detach: Annotated[

@@ -544,8 +544,10 @@ class LocalCluster:
         for port in node.ports:
             if not port_is_free(port):
                 example = 4092 if 6000 <= node.client_port < 9000 else 7092
+                origin = f", and a broker on port {node.client_port} needs it too"
                 raise ConfigError(
-                    f"port {port} on 127.0.0.1 is taken by another program; end it, or choose "
+                    f"port {port} on 127.0.0.1 is taken by another program"
+                    f"{'' if port == node.client_port else origin}; end that program, or choose "
                     f"other ports, as with 'ottla up --port {example}'"
                 )
 
