@@ -8,12 +8,15 @@ from tests.support.waiting import wait_until
 from tests.upgrade.mixed_cluster import MixedCluster, run_command
 from tests.upgrade.releases import PRESENT, PREVIOUS, released
 
+SETTINGS = {"default.replication.factor": 2}
+"""With three replicas, the audit topic could not leave one of three brokers."""
+
 
 def test_both_command_lines_drain_and_fill_at_each_step(tmp_path):
     older = released(PREVIOUS)
     values = [os.urandom(10_000) for _ in range(300)]
     with (
-        MixedCluster(older, tmp_path / "cluster", {}) as cluster,
+        MixedCluster(older, tmp_path / "cluster", SETTINGS) as cluster,
         Admin(cluster.bootstrap) as admin,
     ):
 
