@@ -34,6 +34,7 @@ from ottla.record.batch import (
     patch_log_append_time,
     patch_offset_and_epoch,
     read_header,
+    read_varint,
 )
 from ottla.record.build import build_batch, recompress
 from ottla.record.compression import Compression, compress, decompress
@@ -209,6 +210,31 @@ def test_damaged_batches_raise_only_decode_errors(
     assert_only_decode_errors(lambda: read_all(data[: source.randrange(len(data))]))
 
 
+def has_length_below_null(data: bytearray) -> bool:
+    """A reader accepts each negative length as null, but a walk accepts only -1."""
+    cursor, lengths = 61, []
+
+    def read_number() -> int:
+        nonlocal cursor
+        number, cursor = read_varint(data, cursor)
+        return number
+
+    def skip_fields(count: int) -> None:
+        nonlocal cursor
+        for _ in range(count):
+            lengths.append(read_number())
+            cursor += max(lengths[-1], 0)
+
+    while cursor < len(data):
+        read_number()  # the record's length
+        cursor += 1  # its attributes
+        read_number()  # its timestamp
+        read_number()  # its offset
+        skip_fields(2)
+        skip_fields(2 * read_number())
+    return min(lengths) < -1
+
+
 @settings(deadline=None, max_examples=examples(300, long=300))
 @given(batches, st.randoms(use_true_random=False), st.booleans())
 def test_walking_agrees_with_reading(
@@ -227,6 +253,10 @@ def test_walking_agrees_with_reading(
         return
     if [record.offset for record in read] != list(range(len(read))):
         with pytest.raises(DecodeError, match="offset delta"):
+            walk_records(bytes(data[61:]), header)
+        return
+    if has_length_below_null(data):
+        with pytest.raises(DecodeError, match="claims -"):
             walk_records(bytes(data[61:]), header)
         return
     times = [record.timestamp for record in read if record.timestamp != -1] or [-1]

@@ -52,7 +52,8 @@ def test_three_nodes_lose_one_two_and_three_metadata_folders(tmp_path: Path) -> 
         assert [one for one in events if one["level"] not in ("info", "warning")] == []
         password.unlink()
         fill(nodes)
-        assert json.loads(nodes.wait_health(2, "ok-to-stop"))["replicas"] == 1
+        # The second replica belongs to the audit log.
+        wait_until(lambda: json.loads(nodes.wait_health(2, "ok-to-stop"))["replicas"] == 2)
 
         nodes.kill(1, loses="")
         refusal = nodes.wait_health(2, "ok-to-stop", 503, "broker 1 is in sync")

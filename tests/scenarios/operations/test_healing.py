@@ -146,7 +146,9 @@ def test_a_tiered_topic_heals_after_a_pause_and_a_failover(tmp_path) -> None:
     with Cluster(brokers=4, settings=settings, archive=tmp_path) as cluster:
 
         def local_bytes() -> int:
-            return sum(one["bytes"] for one in json.loads(ottla(cluster, "broker list --json")))
+            address = cluster.address(cluster.running[0])
+            listed = run_in_child("broker", "list", "--json", "--bootstrap", address, code=0)
+            return sum(one["bytes"] for one in json.loads(listed.output))
 
         tiered = {"remote.storage.enable": "true", "local.retention.ms": "1"}
         with Admin(cluster.bootstrap) as admin:

@@ -137,7 +137,7 @@ def test_a_figure_keeps_its_release_after_a_new_version_number(record, monkeypat
     monkeypatch.setattr(ottla, "__version__", "99.0.0")
     assert not [*reasons_not_to_publish(results)]
     assert f"Ottla {measured}, " in render_measurement_files(results, README)["README.md"]
-    assert f"|\n\n*Ottla {measured}, " in render_measurement_files(results, README)[PAGE]
+    assert f"it measures Ottla {measured}, " in render_measurement_files(results, README)[PAGE]
 
 
 def test_figures_have_three_significant_digits():
