@@ -16,6 +16,7 @@ from ottla.app.sender import Sender
 from ottla.core.errors import ConfigError
 from ottla.testing import Cluster
 from tests.support.app.outbox_shop import Shop
+from tests.support.client.command_line import ottla
 from tests.support.http.schema_registry import local_registry
 from tests.support.in_loop import in_loop
 from tests.support.waiting import async_wait_until
@@ -266,9 +267,40 @@ async def test_a_new_cluster_stores_no_answer_with_an_old_id(place, options):
         await asyncio.sleep(0.3)  # the answer reaches the producer
         place.cluster.kill(1)
         await asyncio.to_thread(place.replace)
+        # Without this setting, a queue has the fault of the next test.
+        ottla(place.cluster.bootstrap, "config set --group shop share.auto.offset.reset=earliest")
         await app.send("in", "3")
         await place.cluster.aio.wait_for_records("orders", 1, timeout=90)
     assert place.values("orders") == [{"id": 3}]
+
+
+@pytest.mark.xfail(
+    strict=True,
+    raises=AssertionError,
+    reason="A running queue skips the first records of a new cluster that replaces its cluster.",
+)
+@in_loop
+async def test_a_running_queue_receives_the_first_record_of_a_new_cluster(place):
+    app = App("shop", bootstrap=place.cluster.bootstrap)
+    seen, is_replaced = [], asyncio.Event()
+
+    @app.listener("in", queue=True, workers=1)
+    async def work(value: str) -> None:
+        seen.append(value)
+        await is_replaced.wait()  # a busy queue fetches nothing
+
+    def has_seen_a_later_record():
+        place.cluster.send("in", "later")
+        return "later" in seen
+
+    async with app:
+        await app.send("in", "old")
+        await wait_for(lambda: seen)
+        await asyncio.to_thread(place.replace)
+        place.cluster.send("in", "first")
+        is_replaced.set()
+        await wait_for(has_seen_a_later_record)
+    assert "first" in seen
 
 
 def test_an_event_in_an_outbox_gets_the_schema_id_of_the_cluster_that_receives_it(place, tmp_path):
