@@ -96,8 +96,8 @@ def test_the_weekly_scrub_finds_a_lost_range_and_the_doctors_command_gives_it_up
         with Consumer(cluster.bootstrap) as consumer:
             consumer.assign({("orders", 0): 4})
             assert wait_until(lambda: consumer.poll(0.2))[0].offset == 5
-        documented(cluster, "ottla scrub --topic orders --broker 1 --detach")
-        documented(cluster, "ottla scrub stop")
+        ottla(cluster, "ottla scrub --topic orders --broker 1 --detach", code=0)
+        ottla(cluster, "ottla scrub stop", code=0)
         documented(cluster, "ottla scrub status")
         (kept,) = replica_folder(cluster, 1, "orders").glob("*.given-up")
         wait_until(lambda: str(kept) in ottla(cluster, "ottla doctor").output)

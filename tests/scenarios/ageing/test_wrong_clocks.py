@@ -39,7 +39,8 @@ def let_retention_run(cluster):
 
 
 def test_a_single_node_that_boots_a_year_ahead_waits_for_the_command():
-    with Cluster(1, settings={**FAST, "ottla.topic.undelete.ms": 3_600_000}) as cluster:
+    expiring = {"ottla.topic.undelete.ms": 3_600_000, "offsets.retention.minutes": 10_080}
+    with Cluster(1, settings={**FAST, **expiring}) as cluster:
         topic, deleted = filled(cluster), filled(cluster)
         lasting = [filled(cluster, **{"retention.ms": ms}) for ms in (-1, 2_000 * YEAR_SECONDS)]
         with Admin(cluster.bootstrap) as admin:
