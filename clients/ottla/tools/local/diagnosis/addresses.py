@@ -17,7 +17,7 @@ from ottla.tools.local.diagnosis.facts import (
     NOT_REGISTERED_PROBLEMS,
     AddressFacts,
     ClusterFacts,
-    is_about_given_up_bytes,
+    is_hint,
 )
 from ottla.tools.local.findings import (
     FIX_CAUSES_STEP,
@@ -100,7 +100,7 @@ def _unreachable_finding(
 
 def _bootstrap_address_steps(facts: ClusterFacts, address: str) -> list[Step]:
     """Return the steps for a bootstrap address at which nothing responds."""
-    if not all(map(is_about_given_up_bytes, facts.problems)):
+    if not all(map(is_hint, facts.problems)):
         return [FIX_CAUSES_STEP]
     if any(other.error is None for other in facts.addresses):
         forget = manual_step(Action.CHANGE_CLIENTS, "replace it or remove its address")

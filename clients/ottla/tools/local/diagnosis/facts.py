@@ -204,7 +204,7 @@ class ClusterFacts:
         return {
             problem.kind
             for problem in self.problems
-            if problem.node == f"node {node_id}" and not is_about_given_up_bytes(problem)
+            if problem.node == f"node {node_id}" and not is_hint(problem)
         }
 
     def has_rescued_logs(self, node_id: int) -> bool:
@@ -236,12 +236,14 @@ def is_about_rescued_logs(problem: ReportedProblem) -> bool:
     )
 
 
-def is_about_given_up_bytes(problem: ReportedProblem) -> bool:
-    """Return whether a broker only names the files that `ottla scrub give-up` has left, or
-    stray folders whose records their partitions have.
+def is_hint(problem: ReportedProblem) -> bool:
+    """Return whether a problem leaves the cluster healthy, because no record is at risk.
 
-    No record is at risk, so their remedy is the only one of its kind that saves nothing.
+    A missing journal only slows writes. Set-aside bytes that can simply be deleted are what `ottla
+    scrub give-up` has left, or stray folders whose records their partitions have.
     """
+    if problem.kind == ProblemKind.NO_SPACE_FOR_JOURNAL.value:
+        return True
     actions = [step.action for step in problem.steps]
     return problem.kind == ProblemKind.BYTES_SET_ASIDE.value and actions == [Action.DELETE_FILES]
 

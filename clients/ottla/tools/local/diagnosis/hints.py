@@ -23,7 +23,7 @@ from ottla.tools.local.diagnosis.anonymous import anonymous_super_user_findings
 from ottla.tools.local.diagnosis.facts import (
     HIDDEN_TOPICS_LABEL,
     ClusterFacts,
-    is_about_given_up_bytes,
+    is_hint,
 )
 from ottla.tools.local.diagnosis.nodes import finding_of_reported_problem
 from ottla.tools.local.findings import (
@@ -60,7 +60,7 @@ def urgent_hints(facts: ClusterFacts) -> Iterator[Finding]:
     yield from _left_out_series_hints(facts)
     yield from _leftover_throttle_findings(facts)
     yield from _expiring_letter_hints(facts)
-    for problem in filter(is_about_given_up_bytes, facts.problems):
+    for problem in filter(is_hint, facts.problems):
         yield finding_of_reported_problem(problem, [problem.node])
 
 

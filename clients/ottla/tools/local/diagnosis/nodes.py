@@ -23,8 +23,8 @@ from ottla.tools.local.diagnosis.facts import (
     NOT_REGISTERED_PROBLEMS,
     ClusterFacts,
     NodeFacts,
-    is_about_given_up_bytes,
     is_about_rescued_logs,
+    is_hint,
 )
 from ottla.tools.local.findings import (
     FIX_CAUSES_STEP,
@@ -81,7 +81,7 @@ def reported_problem_findings(facts: ClusterFacts) -> Iterator[Finding]:
     # Without an active controller, a dead broker is not fenced. Its followers then report it as
     # unreachable and blame the network. That advice would mislead, so drop those reports.
     has_unfenced_dead = facts.active_controller_id is None and bool(facts.unreachable_brokers)
-    for problem in filterfalse(is_about_given_up_bytes, facts.problems):
+    for problem in filterfalse(is_hint, facts.problems):
         if not (has_unfenced_dead and problem.kind == ProblemKind.BROKER_UNREACHABLE.value):
             without_node = replace(_with_corrected_remedy(facts, problem), node="")
             reporters.setdefault(without_node, {})[problem.node] = None

@@ -48,6 +48,13 @@ def test_no_archive_is_a_hint_and_an_archive_on_some_brokers_is_a_finding() -> N
     assert counts({1: True, 2: False}) == (1, 0)
 
 
+def test_a_disk_without_space_for_a_journal_is_only_a_hint() -> None:
+    slow = ReportedProblem("node 1", "no_space_for_journal", "writes are slower", "enlarge it")
+    found = diagnose(ClusterFacts(addresses=[address(1)], problems=[slow]))
+    assert found.healthy
+    assert [str(hint) for hint in found.hints] == ["node 1: writes are slower; enlarge it"]
+
+
 def test_a_stopped_cluster_is_one_finding() -> None:
     facts = ClusterFacts([node(1, False), node(2, False)], [address(1, error="refused")])
     assert problems(facts) == ["the cluster is stopped; start it with 'ottla up --detach'"]
