@@ -22,7 +22,6 @@ from ottla.app import App
 from ottla.client import Admin, ShareConsumer
 from ottla.testing import Cluster
 from tests.benchmark.compare import librdkafka
-from tests.benchmark.measure import SyncedCluster
 from tests.benchmark.recorded import Figures, Parser
 from tests.support.archive.restores import restore
 from tests.support.slow_syncs import build_library, slow_down_syncs
@@ -216,9 +215,10 @@ def _cluster(is_caching: bool, delay_ms: int, operation: str) -> Iterator[Cluste
         archive = Path(name, "archive") if operation == "restores" else None
         brokers, settings = 3, {"ottla.topic.undelete.ms": 86_400_000}
         if operation == "disks":
-            brokers, settings = 1, {"log.dirs": f"{name}/a,{name}/b"}
-        kind = Cluster if is_caching else SyncedCluster
-        cluster = kind(brokers, settings=settings, archive=archive)
+            logs = f"{name}/cluster/node-1/log"  # only syncs in this folder are slow
+            brokers, settings = 1, {"log.dirs": f"{logs}/a,{logs}/b"}
+        settings["ottla.log.write.caching"] = is_caching
+        cluster = Cluster(brokers, directory=f"{name}/cluster", settings=settings, archive=archive)
         with cluster:
             del os.environ["LD_PRELOAD"]
             for node in cluster.node_ids:

@@ -17,6 +17,9 @@ from tests.support.waiting import attempts, wait_until
 
 WIDE_TOPIC = "events"
 WIDE_PARTITIONS = 150
+SYNC_DELAY_MS = 300
+ROUNDS = 40
+"""Each round waits for a slow sync, so they last longer than a slow replica stays in the ISR."""
 
 
 def isr(cluster: Cluster, topic: str) -> set[int]:
@@ -53,7 +56,7 @@ def test_nobody_leaves_if_all_disks_are_slow() -> None:
 
 @pytest.fixture
 def wide_cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Cluster]:
-    """Three nodes with so many partitions that a round of slow syncs takes 15 s."""
+    """Three nodes with many partitions, whose syncs a test can slow down."""
     monkeypatch.setenv("LD_PRELOAD", str(build_library(tmp_path)))
     with Cluster(brokers=3, topics=[f"{WIDE_TOPIC}:{WIDE_PARTITIONS}"]) as cluster:
         for _ in writing_everywhere(cluster, rounds=1):  # the first syncs also save new names
@@ -80,14 +83,14 @@ def writing_everywhere(cluster: Cluster, rounds: int) -> Iterator[set[frozenset[
 
 
 def test_a_node_with_slow_syncs_reports_its_disk_and_leaves(wide_cluster: Cluster) -> None:
-    slow_down_syncs(wide_cluster, 3)
-    assert {frozenset({1, 2})} in writing_everywhere(wide_cluster, rounds=4)
+    slow_down_syncs(wide_cluster, 3, SYNC_DELAY_MS)
+    assert {frozenset({1, 2})} in writing_everywhere(wide_cluster, rounds=ROUNDS)
     assert "is slow" in wide_cluster.log(3)
 
 
 def test_nobody_leaves_if_all_syncs_are_slow(wide_cluster: Cluster) -> None:
     for node in wide_cluster.node_ids:
-        slow_down_syncs(wide_cluster, node)
-    for isrs in writing_everywhere(wide_cluster, rounds=2):
+        slow_down_syncs(wide_cluster, node, SYNC_DELAY_MS)
+    for isrs in writing_everywhere(wide_cluster, rounds=ROUNDS):
         assert isrs == {frozenset({1, 2, 3})}
     assert all("is slow" in wide_cluster.log(node) for node in wide_cluster.node_ids)

@@ -1,4 +1,4 @@
-/* A library for LD_PRELOAD. While a node's folder has the file `slow`, each sync below its folder
+/* A library for LD_PRELOAD. While a node's folder has the file `slow`, each sync in its folder
    `log` takes longer: 1 ms for each byte of that file. */
 #include <stdio.h>
 #include <string.h>
@@ -9,7 +9,8 @@
 static int delayed(long call, int descriptor) {
     char link[40], path[4096] = "";
     snprintf(link, sizeof link, "/proc/self/fd/%d", descriptor);
-    char *log = readlink(link, path, sizeof path - 8) > 0 ? strstr(path, "/log/") : nullptr;
+    bool has_path = readlink(link, path, sizeof path - 8) > 0;
+    char *log = has_path ? strstr(strcat(path, "/"), "/log/") : nullptr;
     if (log) {
         strcpy(log, "/slow");
         struct stat file;
@@ -20,3 +21,4 @@ static int delayed(long call, int descriptor) {
 
 int fsync(int descriptor) { return delayed(SYS_fsync, descriptor); }
 int fdatasync(int descriptor) { return delayed(SYS_fdatasync, descriptor); }
+int syncfs(int descriptor) { return delayed(SYS_syncfs, descriptor); }
