@@ -23,6 +23,7 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from ottla.core.clock import SystemClock
 from ottla.testing import Cluster
+from storage.ballast import BALLAST_FILE_BYTES
 from storage.checkpoints.lmdb_store import LmdbStore
 from storage.manager.manager import LogManager
 from storage.vfs import OsVfs
@@ -60,7 +61,13 @@ def three(tmp_path: Path) -> Iterator[Disks]:
             "ottla.log.min.free.bytes": RESERVE_BYTES,
         }
         cluster = Cluster(brokers=3, settings=settings, directory=tmp_path / "cluster")
-        yield Disks(stack.enter_context(cluster), disks)
+        stack.enter_context(cluster)
+        # A broker writes its ballast soon after its start, unless the disk is nearly full by then.
+        last_piece = f"log/ballast/{DISK_MB * 2**20 // 32 // BALLAST_FILE_BYTES - 1}"
+        wait_until(
+            lambda: all((disk.path / last_piece).exists() for disk in disks.values()), "the ballast"
+        )
+        yield Disks(cluster, disks)
 
 
 def test_one_full_broker_gives_way_and_comes_back_by_itself(three: Disks) -> None:

@@ -62,7 +62,9 @@ def test_growing_partitions_use_most_of_a_disk_and_the_doctor_warns_first(
                 warned_bytes = accepted_bytes
             # btrfs frees a little space after a write, which can end a warning just at its limit.
             elif warned_bytes and accepted_bytes == warned_bytes + PARTITIONS * RECORD_BYTES:
-                (finding,) = ottla(cluster, "ottla doctor --json", code=1).json["findings"]
+                findings = ottla(cluster, "ottla doctor --json", code=1).json["findings"]
+                # Whether the machine's disk is slow under this load is not the subject.
+                (finding,) = [one for one in findings if one["kind"] != "disk_slow"]
                 assert f"{disk}/log has only" in finding["problem"]
                 assert "delete" not in finding["remedy"]
                 assert why_not_ready(cluster.http_address(1)) == []
