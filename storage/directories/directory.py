@@ -16,6 +16,7 @@ from weakref import WeakKeyDictionary
 
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.core.identifiers import Uuid
+from ottla.core.rate_limited_log import RateLimitedLogger
 from storage.directories.free_space import FreeSpace
 from storage.directories.headroom import IncomingReplicaCopies
 from storage.directories.journal import AppendJournal
@@ -70,6 +71,7 @@ class LogDirectory:
         "failing_work",
         "failure",
         "failure_errno",
+        "flush_error_log",
         "free_space",
         "has_blocks",
         "has_kept_counted_batches",
@@ -148,6 +150,8 @@ class LogDirectory:
         self.failure_errno: int | None = None
         self.failed_path = ""  # the file or folder that `failure` concerns, if the error names it
         # The background tasks, such as retention and compaction, that fail for logs here.
+        self.flush_error_log = RateLimitedLogger(_log)
+        """A full disk fails the flush of each of its logs in every round."""
         self.failing_work = BackgroundFailureTracker()
         # The replicas that are being copied into this directory.
         self.incoming = IncomingReplicaCopies()

@@ -8,7 +8,6 @@ plans. A thread calls `run`, and the event loop then calls `finish`.
 from __future__ import annotations
 
 import asyncio
-import logging
 from collections.abc import Callable, Collection, Sequence
 from typing import Protocol
 
@@ -18,8 +17,6 @@ from storage.log.state import SharedLogState
 from storage.log.sync_plan import SyncResult, SyncScope, execute_plans
 from storage.process.threads import ThreadRunner
 from storage.vfs.syncing import in_groups
-
-logger = logging.getLogger(__name__)
 
 
 class SyncedLog(SharedLogState, Protocol):
@@ -148,4 +145,4 @@ async def flush_in_background(
     """Like `flush_in_thread`, but only log the errors."""
     for log, error in (await flush_in_thread(logs, scope, in_thread)).items():
         if log.health.usable:
-            logger.warning("flush: %s", error)
+            log.directory.flush_error_log.warning("flush: %s", error)
