@@ -31,7 +31,8 @@ def start_with_a_full_disk(cluster: LocalCluster) -> None:
     saved = logs.rename(logs.with_name("saved"))
     logs.mkdir()
     with Tmpfs(logs, 64).mounted() as disk:
-        shutil.copytree(saved, logs, dirs_exist_ok=True)
+        # A full disk applies retention at once. With new times, the files' records are not expired.
+        shutil.copytree(saved, logs, copy_function=shutil.copy, dirs_exist_ok=True)
         shutil.rmtree(saved)
         disk.fill()
         _start(cluster, 1, 2, 3)
