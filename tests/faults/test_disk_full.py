@@ -218,7 +218,7 @@ def fill_all(three: Disks) -> tuple[str, str]:
     large, small = cluster.fresh_topic(partitions=1), cluster.fresh_topic(partitions=1)
     leader = cluster.leader(large, 0)
     for node, disk in three.disks.items():
-        disk.take(55 if node == leader else 58)  # the followers fill first
+        disk.take(52 if node == leader else 55)  # the followers fill first
     # Until its next measurement, a broker would append beyond its reserve.
     wait_until(
         lambda: all(
