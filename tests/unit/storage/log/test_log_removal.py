@@ -7,7 +7,7 @@ import errno
 import pytest
 
 from ottla.core.errors import ErrorCode, ProtocolError
-from storage.config import LogConfig
+from storage.config import NEVER, LogConfig
 from storage.errors import DiskFull
 from storage.log.expiry import delete_old_segments
 from storage.log.log import Log
@@ -172,6 +172,22 @@ def test_starting_anew() -> None:
     log = disk.process_crash()
     assert (log.log_start_offset, offsets(log)) == (500, [500])
     assert len(log.producers) == 0
+
+
+@pytest.mark.xfail(
+    strict=True,
+    raises=AssertionError,
+    reason="A follower whose disk has no free byte and no ballast keeps its files, although its "
+    "leader has deleted all their records.",
+)
+def test_starting_anew_frees_a_disk_that_is_too_full_for_a_checkpoint() -> None:
+    disk = Disk()
+    log = disk.open()
+    fill(log, 12)
+    disk.store.failure = OSError(errno.ENOSPC, "No space left on device")
+    log.reset_to(500)
+    log.checkpointer.unlink_removed(NEVER)
+    assert not {"0.log", "0.log.deleted"} & set(disk.files())
 
 
 def test_truncating_to_or_below_the_first_segment_starts_anew_there() -> None:
