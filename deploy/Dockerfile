@@ -31,6 +31,9 @@ print(*[need for need in needs if not need.startswith('ottla')], sep='\n')" > /l
  && cd /opt/ottla/lib/python*/site-packages && rm -rf */test */tests kazoo/testing \
  && rm -r authlib/integrations authlib/jose authlib/oauth1 grpc/beta grpc/framework pydantic/v1 \
       cffi pycparser google/api google/cloud google/logging google/longrunning google/rpc \
+      google/gapic idna opentelemetry/proto/collector pydantic/experimental pygments/formatters \
+ && (cd authlib/oauth2 && rm -r drafts rfc7591 rfc7592 rfc7662 rfc8628 rfc9068 rfc9728) \
+ && (cd authlib/oidc && rm -r backchannel discovery prompt_create registration rpinitiated) \
  && find pygments/lexers -type f ! -name __init__.py ! -name _mapping.py ! -name python.py -delete \
  && rm -r obstore/auth uvicorn/protocols/websockets \
  && find anyio lmdb pydantic starlette -regex '.*/\(_trio\|cffi\|mypy\|testclient\)\..*' -delete
