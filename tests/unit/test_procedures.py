@@ -34,7 +34,8 @@ def section_at(link):
 
 def finding_for(kind):
     facts = ClusterFacts(problems=[ReportedProblem("node 1", kind, "cause", "remedy")])
-    (finding,) = diagnose(facts).findings
+    diagnosis = diagnose(facts)
+    (finding,) = (*diagnosis.findings, *diagnosis.hints)
     return finding_json(finding)
 
 

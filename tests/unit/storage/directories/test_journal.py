@@ -128,7 +128,7 @@ def test_a_truncation_keeps_the_earlier_entries_and_voids_the_later_ones(count):
     ("harm", "log_end_offset"),
     [
         (lambda disk: disk.vfs.unlink(JOURNAL), 1),
-        (lambda disk: overwrite(disk, 8, b"x"), 1),
+        (lambda disk: overwrite(disk, 9, b"x"), 1),  # behind the random salt
         (lambda disk: overwrite(disk, 3 * BLOCK_BYTES + 100, b"x"), 2),
         (lambda disk: overwrite(disk, BLOCK_BYTES, bytes(64 * BLOCK_BYTES)), 1),
     ],
