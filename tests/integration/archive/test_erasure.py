@@ -60,13 +60,13 @@ def test_the_page_on_erasure_leaves_no_byte_of_the_customer(tmp_path: Path) -> N
     *deletions, search, find_set_aside, first_prune, second_prune = blocks(PAGE, "sh")
     with Cluster(brokers=3, archive=str(archive), settings=SETTINGS) as cluster:
 
-        def run(script: str, folder: Path = tmp_path) -> str:
+        def execute(script: str, folder: Path) -> subprocess.CompletedProcess[str]:
             variables = {
                 **User(tmp_path).environment,
                 "PATH": os.pathsep.join([str(BIN), os.environ["PATH"]]),
                 "OTTLA_BOOTSTRAP": cluster.bootstrap,
             }
-            done = subprocess.run(
+            return subprocess.run(
                 ["bash", "-e", "-c", script],
                 cwd=folder,
                 env=variables,
@@ -75,7 +75,19 @@ def test_the_page_on_erasure_leaves_no_byte_of_the_customer(tmp_path: Path) -> N
                 timeout=SECONDS_MAX,
                 check=False,
             )
+
+        def run(script: str, folder: Path = tmp_path) -> str:
+            done = execute(script, folder)
             assert done.returncode == 0, (script, done.stdout, done.stderr)
+            return done.stdout
+
+        def search_disks() -> str:
+            """Repeat the search if a broker renames a file meanwhile, as the page says."""
+            for _ in range(10):
+                done = execute(search, cluster.directory)
+                if "No such file or directory" not in done.stderr:
+                    break
+            assert done.returncode == 0, (done.stdout, done.stderr)
             return done.stdout
 
         for topic, options in TOPICS.items():
@@ -90,7 +102,7 @@ def test_the_page_on_erasure_leaves_no_byte_of_the_customer(tmp_path: Path) -> N
         (deleted,) = json.loads(run("ottla topic list --deleted --json"))
         assert len(files_with_customer(cluster.directory)) >= 3 * len(TOPICS)
 
-        assert run(search, cluster.directory)
+        assert search_disks()
 
         for script in deletions:
             run(script.replace("=ID", f"={deleted['topic_id']}"))
@@ -98,7 +110,7 @@ def test_the_page_on_erasure_leaves_no_byte_of_the_customer(tmp_path: Path) -> N
         for _ in range(3):
             cluster.advance(days=1)
         wait_until(lambda: not files_with_customer(cluster.directory))
-        assert not run(search, cluster.directory)
+        assert not search_disks()
         assert not run(find_set_aside, cluster.directory)
 
         pruned = " ".join(run(first_prune).split())
