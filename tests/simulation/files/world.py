@@ -25,6 +25,7 @@ from ottla.protocol.messages.delete_records_request import (
     DeleteRecordsRequest,
     DeleteRecordsTopic,
 )
+from storage.directories import journal
 from storage.log.log import Log
 from storage.manager.housekeeping import CHECKPOINT_INTERVAL_MS, INTERVAL_MS
 from storage.segments import checksums
@@ -163,6 +164,8 @@ class FileWorld(World):
                 (random, "SystemRandom", itertools.repeat(self.random()).__next__),
                 (logging.Logger, "exception", self._bug_logged),
                 (checksums, "BLOCK_BYTES", SMALL_BLOCK_BYTES),
+                # Each start reads the whole ring. The history still fills less than half of it.
+                (journal, "RING_BYTES_MAX", 8 * journal.RING_BYTES_MIN),
                 (problems, "NAMES_MAX", 1_000),
                 (scrub, "PROBLEMS_MAX", 1_000),
             ):
