@@ -85,7 +85,7 @@ class PartitionFolders:
             if stored_topic_id == topic_id:
                 return directory
             self._check_name_letter_case(directory, topic, partition)
-            if stored_topic_id is None and self._is_in_manifest(folder, topic_id, partition):
+            if stored_topic_id is None and self._manifest_topic_id(folder, partition) == topic_id:
                 logger.warning("%s has lost its topic id, which its manifest repeats", folder)
                 self.rewrite_partition_metadata(directory, topic, partition, topic_id)
                 return directory
@@ -100,19 +100,16 @@ class PartitionFolders:
             logger.warning("%s %s: renamed to %s", folder, why, path)
         return None
 
-    def _is_in_manifest(self, folder: str, topic_id: Uuid, partition: int) -> bool:
-        """Whether the folder's manifest, the file that lists its segments, names this partition."""
+    def _manifest_topic_id(self, folder: str, partition: int) -> Uuid | None:
+        """Return the topic id in the folder's manifest, if that manifest names this partition."""
         manifest = ManifestFile(self._vfs, folder).read()
-        return manifest is not None and (manifest.topic_id, manifest.partition) == (
-            topic_id,
-            partition,
-        )
+        return manifest.topic_id if manifest and manifest.partition == partition else None
 
     def list_partition_ids(self, directory: LogDirectory) -> Iterator[tuple[Uuid, int]]:
         """Yield (topic id, partition) of each folder that has a topic id.
 
         This covers the folders of live logs, and those that are kept so that a deleted topic can be
-        restored.
+        restored. As in `find`, the manifest replaces a lost partition.metadata.
         """
         for name in self._vfs.listdir(directory.path):
             if (kept := names.parse_kept_folder_name(name)) is not None:
@@ -120,7 +117,12 @@ class PartitionFolders:
                 yield kept_topic_id, partition
             if (parsed := names.parse_log_folder_name(name)) is not None:
                 topic, partition = parsed
-                if topic_id := self.topic_id(directory, topic, partition):
+                folder = self.path(directory, topic, partition)
+                topic_id = self.topic_id(directory, topic, partition)
+                if not topic_id and self._vfs.exists(os.path.join(folder, names.MANIFEST_FILE)):
+                    with contextlib.suppress(NewerFormat):  # such a log is never opened
+                        topic_id = self._manifest_topic_id(folder, partition)
+                if topic_id:
                     yield topic_id, partition
 
     def other_directories_with(

@@ -49,6 +49,7 @@ def test_no_limit_excuses_the_records_of_another_partitions_folder(name: str) ->
         "transactional/single/crash/truncate:14.log",
         "transactional/single/crash/age:all+remove:/checkpoints",
         "transactional/single/power/remove:/logs/appends.journal",
+        "transactional/single/power/remove:partition.metadata+remove:/logs/appends.journal",
         pytest.param("plain/single/crash/empty:18.log", marks=REUSES_OFFSETS),
         pytest.param("plain/single/crash/remove:18.log+remove:manifest", marks=REUSES_OFFSETS),
     ],

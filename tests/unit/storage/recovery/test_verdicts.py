@@ -4,10 +4,12 @@ import asyncio
 from dataclasses import replace
 
 import pytest
+from crc32c import crc32c
 
 from storage import names
 from storage.checkpoints.cache import Checkpoints
 from storage.directories.directory import StopState
+from storage.directories.folders import PartitionFolders
 from storage.errors import DamagedBatch, LogDamaged
 from storage.log.expiry import delete_old_segments
 from storage.manager.manager import LogManager
@@ -233,6 +235,18 @@ def test_the_manifest_repeats_the_topic_id():
     disk, batches = stopped()
     disk.vfs.unlink(f"{FOLDER}/partition.metadata")
     assert served(start(disk)) == batches
+
+
+def test_a_start_lists_a_log_that_only_its_manifest_identifies():
+    """The start stores its verdicts of loss for these logs."""
+    disk, _ = stopped()
+    folders, directory = PartitionFolders(disk.vfs), start(disk).directory
+    disk.vfs.unlink(f"{FOLDER}/partition.metadata")
+    assert [*folders.list_partition_ids(directory)] == [(TOPIC_ID, 0)]
+
+    newer = (2).to_bytes(4) + (999).to_bytes(2)
+    replace_file(disk.vfs, MANIFEST, (crc32c(newer).to_bytes(4) + newer).ljust(8192, b"\0"))
+    assert not [*folders.list_partition_ids(directory)]
 
 
 def compacted_without_saved_offsets():
