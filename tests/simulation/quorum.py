@@ -60,6 +60,8 @@ class Quorum:
         self.entries: list[Entry] = []
         self.snapshot: bytes | None = None
         """The state before `entries`, if a recovery has created this quorum."""
+        self.takes_snapshots = True
+        """Whether a voter may start from a snapshot of another voter."""
         self.voters: dict[int, Voter] = {}
         self.software: dict[int, NodeRelease] = {}
         """What each voter stated when it started last."""
@@ -243,7 +245,7 @@ class Voter:
     def _restore(self) -> None:
         quorum = self._quorum
         others = [v for v in quorum.voters.values() if v._applied and v.process.alive]
-        if others and quorum.chance.random() < 0.5:
+        if others and quorum.takes_snapshots and quorum.chance.random() < 0.5:
             source = quorum.chance.choice(others)
             self._machine.restore(source._machine.snapshot())
             self._applied = source._applied

@@ -31,6 +31,8 @@ async def start_from_backup(world: MistakeWorld) -> None:
     quorum, backup = world.quorum, _new_quorum(world)
     backup.snapshot, backup.entries = quorum.snapshot, [*quorum.entries]
     backup.term, backup.next_index = quorum.term, quorum.next_index
+    # A known fault: a snapshot hides that the backup lacks changes (unit/controller/test_image.py).
+    backup.takes_snapshots = False
     await _create_topic(world)
     await world.pass_time(1.5, 3.0)  # until the brokers' copies of the metadata have the topic
     await _run_other_quorum(world, backup)

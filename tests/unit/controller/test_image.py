@@ -2,6 +2,8 @@ from __future__ import annotations
 
 import asyncio
 
+import pytest
+
 from controller.generated.control_pb2 import SessionResponse
 from controller.image import MetadataImage, Signal
 from controller.metadata.state import BrokerRegistration, ControllerActivated, ProducerIdsAllocated
@@ -50,6 +52,19 @@ def test_a_backup_that_reaches_an_offset_in_a_later_epoch_has_not_passed_it() ->
     assert not image.was_at_offset_in_epoch(1, 12)
     assert image.was_at_offset_in_epoch(2, 20)
     assert not image.was_at_offset_in_epoch(2, 21)
+
+
+@pytest.mark.xfail(
+    strict=True,
+    raises=AssertionError,
+    reason="Brokers accept controllers from an outdated backup once those have made as many "
+    "changes as they lack, and have restarted from a snapshot.",
+)
+def test_a_backup_that_restarts_from_a_later_snapshot_still_lacks_its_changes() -> None:
+    """The backup ends at offset 5 of epoch 1, and the broker has seen offset 12."""
+    image = MetadataImage()
+    image.receive(SnapshotRestored(20, (ControllerActivated(1, 2, 1, False),)))
+    assert not image.was_at_offset_in_epoch(1, 12)
 
 
 def test_history_is_bounded_in_bytes() -> None:
