@@ -106,7 +106,7 @@ RESPONSE_PLANTED = (
         "committed offset unconfirmed",
         partial(_needs_nothing, ApiKey.OFFSET_FETCH),
         _with_group,
-        known_seed=21,
+        known_seed=17,
     ),
     _planted("out of range unconfirmed", _out_of_range_unconfirmed),
     _planted(
@@ -130,6 +130,6 @@ RESPONSE_PLANTED = (
         _handover_does_not_wait,
         _slow_handovers,
         rule="56: a handover waits until the old leader knows of it, or its confirmation expires",
-        known_seed=1,
+        known_seed=21,
     ),
 )
