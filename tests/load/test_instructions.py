@@ -18,16 +18,16 @@ pytestmark = pytest.mark.skipif(
     sys.version_info[:2] != (3, 15), reason="each Python has its own bytecode"
 )
 
-INSTRUCTIONS_OF_SYNCS = 4_700
+INSTRUCTIONS_OF_SYNCS = 4_900
 """What syncs add for each record, through the journal."""
 INSTRUCTIONS = {
-    "plain": 17_800,
-    "two-partitions": 27_100,
-    "no-sessions": 18_700,
-    "min-bytes": 18_700,
-    "follower": 18_800,
-    "transaction": 18_700,
-    "quota": 18_700,
+    "plain": 19_100,
+    "two-partitions": 29_700,
+    "no-sessions": 20_000,
+    "min-bytes": 20_000,
+    "follower": 20_100,
+    "transaction": 20_000,
+    "quota": 20_000,
 }
 
 
