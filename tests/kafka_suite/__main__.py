@@ -36,7 +36,7 @@ def main():
     setup = Setup(broker_commands=commands)
     stage = Stage(setup, excuses, options.output / (options.part or ""))
     stage.run([[method] for method in to_run if method not in last], options.workers)
-    stage.run([[method] for method in last], min(options.workers, 2))
+    stage.run([[method] for method in last], 1)
     if not options.only:
         stage.check_excuses(methods)
     figure = f"{stage.counts.passed:,} of {stage.counts.applying:,}"
