@@ -9,6 +9,7 @@ from __future__ import annotations
 from ottla.client import Admin, Producer
 from ottla.client.configs import ConfigChange, ConfigOperation, ConfigResource, ResourceKind
 from ottla.client.model import OffsetSpec
+from ottla.client.options import ClientOptions
 from ottla.client.quotas import CLIENT_ID, QuotaEntity
 from ottla.testing import Cluster
 from tests.support.waiting import wait_until
@@ -24,6 +25,8 @@ SETTINGS = {
 }
 FIRST_VALUE = 50_000
 """Within the bounds of all settings above."""
+PATIENT = ClientOptions(connect_timeout_ms=30_000)
+"""A new client tries its only address once, and a busy machine may pause that node for seconds."""
 
 
 class AdminChanges:
@@ -66,7 +69,7 @@ class AdminChanges:
         )
 
     def _known(self, node: int) -> dict[str, object]:
-        with Admin(self._cluster.address(node)) as admin:
+        with Admin(self._cluster.address(node), options=PATIENT) as admin:
             ((_, quotas),) = admin.describe_quotas(CLIENT)
             return {
                 "replicas": admin.describe_topic(TOPIC).partitions[0].replicas,
