@@ -160,6 +160,7 @@ def run_story(seed):
     return number
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(examples(6, long=300)))
 def test_a_start_after_a_failed_start_keeps_all_that_has_counted_and_its_arrival(seed):
     assert run_story(seed) > 20

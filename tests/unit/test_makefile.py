@@ -26,6 +26,7 @@ def make(*arguments):
     return subprocess.run(["make", *arguments], cwd=ROOT, capture_output=True, text=True)
 
 
+@pytest.mark.slow
 def test_the_targets_of_released_versions_stay():
     found = make("-n", *RELEASED)
     assert found.returncode == 0, found.stderr

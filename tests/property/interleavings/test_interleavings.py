@@ -28,6 +28,7 @@ def test_a_known_race_loses_nothing(name):
     assert run_script(RACES[name]).has_paused
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("traces_lines", [False, True], ids=["operations", "lines"])
 @pytest.mark.parametrize("subject", SUBJECTS)
 def test_a_change_at_any_step_of_a_sync_loses_nothing(subject, traces_lines):

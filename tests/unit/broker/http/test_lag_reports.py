@@ -117,6 +117,7 @@ def test_a_repeated_report_reads_no_offsets_of_groups_that_have_not_committed(
     assert steps_of_more_groups(100) < 1.2 * steps_of_more_groups(10)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(10))
 def test_remembered_lags_equal_new_ones_after_any_change(seed: int) -> None:
     rng, node, cache = random.Random(seed), Coordinator(2, groups=3), LagCache()

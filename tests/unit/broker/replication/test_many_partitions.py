@@ -109,6 +109,7 @@ def test_a_refused_change_does_not_wait_for_its_turn(monkeypatch: pytest.MonkeyP
     asyncio.run(story())
 
 
+@pytest.mark.slow
 def test_a_removed_replica_is_freed_without_the_garbage_collector() -> None:
     async def story() -> None:
         async with running() as node:

@@ -190,6 +190,7 @@ def test_a_voter_keeps_its_promises_whichever_write_or_sync_of_a_start_fails(
             check_that_all_is_durable(voter)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("past", [killed_before_a_sync, sync_failed, write_torn])
 def test_a_power_cut_during_a_start_leaves_a_raft_log_that_opens(past: Past) -> None:
     for seed, operations in itertools.product(range(60), range(12)):

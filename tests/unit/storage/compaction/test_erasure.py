@@ -199,6 +199,7 @@ def test_a_copy_that_the_disk_refuses_is_removed() -> None:
     assert records_of(log) == kept
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("manifests", [True, False])
 @pytest.mark.parametrize("crash", [Disk.process_crash, Disk.power_cut])
 def test_a_crash_at_any_operation_of_an_erasure_keeps_every_record_above_the_start(

@@ -163,6 +163,7 @@ def test_aborted_transactions_and_producers_outlast_the_rewrite() -> None:
     assert append(log, batch(producer_id=7, sequence=0)).duplicate
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("crash", [Disk.process_crash, Disk.power_cut])
 def test_a_crash_at_any_operation_keeps_the_records_that_stay(crash: Callable[[Disk], Log]) -> None:
     for operations in count():

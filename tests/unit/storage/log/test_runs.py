@@ -140,6 +140,7 @@ def test_a_copy_leads_like_a_replica_that_has_followed(has_blocks):
         assert (True, True) in retries(log, batches)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("crash", [Disk.process_crash, Disk.power_cut])
 def test_a_crash_at_each_operation_of_a_copy_leaves_a_prefix_from_which_it_resumes(crash):
     batches = history(random.Random(1), 90)

@@ -261,6 +261,7 @@ def test_small_appends_between_restarts_and_crashes_keep_the_checksums():
         )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("suffix", [".index", ".timeindex"])
 def test_a_scrub_by_blocks_finds_every_wrong_index_entry(suffix):
     size = len(read_file((disk := foreign()).vfs, disk.path(0, suffix)))

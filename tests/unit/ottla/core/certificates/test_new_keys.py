@@ -106,6 +106,7 @@ class FailingDisk:
         return change
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("error", "is_lasting"),
     [(KeyboardInterrupt(), False), (OSError(errno.ENOSPC, "full"), False), (SystemExit(), True)],
