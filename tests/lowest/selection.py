@@ -57,6 +57,7 @@ TOOLS = (
     "asyncpg",
     "fastapi",
     "freezegun",
+    "hatchling",
     "httpx2",
     "hypothesis",
     "kafka-python[snappy,zstd]",
