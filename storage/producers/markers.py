@@ -86,7 +86,10 @@ def note_batch(
         marker_offset,
         seen_ms,
     )
-    if first_offset is None or marker.control_type is not ControlRecordType.ABORT:
+    if first_offset is None:
+        return None
+    if marker.control_type is not ControlRecordType.ABORT:
+        producers.note_commit(header.producer_id)
         return None
     oldest_open_offset = producers.first_open_txn_offset()
     last_stable_offset = marker_offset + 1 if oldest_open_offset is None else oldest_open_offset

@@ -80,6 +80,7 @@ class Producer:
 
     __slots__ = (
         "batch_metadata",
+        "committed_sequence",
         "coordinator_epoch",
         "producer_epoch",
         "seen_ms",
@@ -91,6 +92,8 @@ class Producer:
         self.coordinator_epoch = _NO_VALUE
         self.seen_ms = seen_ms
         self.transaction_first_offset: int | None = None
+        self.committed_sequence: int | None = None
+        """The last sequence of the newest committed transaction. Snapshots do not have it."""
         self.batch_metadata: tuple[tuple[int, int, int, int], ...] = ()
         """(base sequence, last offset delta, base offset, max timestamp) of the last batches,
         oldest first.
@@ -135,6 +138,16 @@ class Producer:
             if open_offset is None or batch.base_offset < open_offset:
                 return _is_at_or_before(sequence, batch.last_sequence)
         return False
+
+    def may_reuse_sequence(self, sequence: int) -> bool:
+        """Whether the client may use `sequence` again, for other records than those in the log.
+
+        Clients do that only after an abort (SAFETY.md, rule 70).
+        """
+        committed = self.committed_sequence
+        if committed is not None and _is_at_or_before(sequence, committed):
+            return False
+        return self.is_sequence_of_ended_transaction(sequence)
 
 
 class ProducerState:
@@ -306,6 +319,7 @@ class ProducerState:
         """Return the producer with this new epoch and no batches. An unknown producer is added."""
         producer = self._producers.setdefault(producer_id, Producer(producer_epoch, 0))
         producer.producer_epoch, producer.batch_metadata = producer_epoch, ()
+        producer.committed_sequence = None
         return producer
 
     def _note_derived_producer_id(self, producer_id: int) -> None:
@@ -344,6 +358,12 @@ class ProducerState:
             del self._open[producer_id]
             self._note_ended_transaction(first_offset, marker_offset)
         return first_offset
+
+    def note_commit(self, producer_id: int) -> None:
+        """Remember that the transaction which the producer has just ended was committed."""
+        producer = self._producers[producer_id]
+        if producer.batch_metadata:  # a marker with a new epoch has cleared them
+            producer.committed_sequence = producer.last_sequence
 
     def _note_ended_transaction(self, first_offset: int, marker_offset: int) -> None:
         ended = self._ended_transactions

@@ -95,14 +95,14 @@ def _may_lack_earlier_batch(
 ) -> bool:
     """Whether the log may lack a batch before this one.
 
-    If an ended transaction has used `refused_sequence`, the log has another batch than the refused
-    one (SAFETY.md, rule 70).
+    If an aborted transaction has used `refused_sequence`, the log may have another batch than the
+    refused one (SAFETY.md, rule 70).
     """
     if producer is None or producer.producer_epoch < header.producer_epoch:
         return True
     if producer.producer_epoch > header.producer_epoch:
         return False
-    if header.is_transactional and producer.is_sequence_of_ended_transaction(refused_sequence):
+    if header.is_transactional and producer.may_reuse_sequence(refused_sequence):
         return True
     return header.base_sequence > producer.last_sequence + 1
 

@@ -180,7 +180,7 @@ def _is_refused_batch_in_log(
     producer = partition.usable_log.producers.get(origin.producer_id)
     if producer is None or producer.producer_epoch != refused.producer_epoch:
         return False
-    if producer.is_sequence_of_ended_transaction(refused.sequence):
+    if producer.may_reuse_sequence(refused.sequence):
         return False  # the log has another batch with this sequence (SAFETY.md, rule 70)
     return producer.last_sequence >= refused.sequence
 

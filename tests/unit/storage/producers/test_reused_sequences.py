@@ -114,3 +114,19 @@ def test_a_snapshot_of_release_0_8_0_shows_which_transaction_a_batch_belongs_to(
     log.producers = ProducerState.decode(bytes.fromhex(SNAPSHOT))
     assert_refused(log, sent(0))
     assert append(log, sent(1)).duplicate
+
+
+@pytest.mark.parametrize("log_with", [written, copied, copied_in_runs])
+def test_only_the_sequences_after_the_last_commit_may_be_reused(
+    log_with: Callable[[History], Log],
+) -> None:
+    abort = marker(7, commit=False)
+    log = log_with([sent(0), abort, sent(1), marker(7), sent(2, 2), abort, marker(7), sent(4)])
+    assert [*filter(log.producers.get(7).may_reuse_sequence, range(6))] == [2, 3]
+
+
+@pytest.mark.parametrize("commit_epoch", [0, 1])
+def test_a_commit_says_nothing_about_the_sequences_of_a_later_epoch(commit_epoch: int) -> None:
+    first = [sent(0, 5), marker(7, producer_epoch=commit_epoch)]
+    log = written([*first, sent(0, producer_epoch=1), marker(7, producer_epoch=1, commit=False)])
+    assert log.producers.get(7).may_reuse_sequence(0)

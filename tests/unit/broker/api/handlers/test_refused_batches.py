@@ -9,7 +9,7 @@ from broker.api.handlers import refused_batches
 from ottla.core.errors import ErrorCode, ProtocolError
 from ottla.record.build import build_batch
 from storage.producers.state import Producer
-from tests.support.storage.disk import batch
+from tests.support.storage.disk import Disk, append, batch, marker
 from tests.unit.broker.api.handlers.produce_calls import codes, request, response_to
 
 NOT_LEADER = ErrorCode.NOT_LEADER_OR_FOLLOWER
@@ -86,6 +86,26 @@ def test_a_batch_of_an_ended_transaction_does_not_count_as_the_refused_one(fake_
     refused.note("t", 0, first, NOT_LEADER, 0)
     with pytest.raises(ProtocolError, match=NOT_LEADER.name) if has_ended else nullcontext():
         refused.check("t", partition, second, 0)
+
+
+AFTER_AN_ABORT = pytest.mark.xfail(
+    strict=True,
+    raises=ProtocolError,
+    reason="A transactional producer waits up to 30 s if a leader refuses a batch, the next leader "
+    "aborts its transaction, and the first leads again before any commit.",
+)
+
+
+@pytest.mark.parametrize("commit", [True, pytest.param(False, marks=AFTER_AN_ABORT)])
+def test_a_leader_that_returns_accepts_the_next_transaction(fake_broker, commit):
+    first, second = (batch(producer_id=7, sequence=n, transactional=True) for n in (5, 6))
+    refused = fake_broker.services.refused_batches
+    refused.note("t", 0, first, NOT_LEADER, 0)
+    log = Disk().open()
+    for copied in (first, marker(7, commit=commit)):
+        append(log, copied, internal=True)
+    refused.check("t", SimpleNamespace(index=0, usable_log=log), second, 0)
+    assert not refused.refusals
 
 
 def test_a_batch_that_cannot_be_retried_is_not_awaited(fake_broker):

@@ -285,6 +285,19 @@ async def test_a_refusal_ends_if_another_leader_has_stored_the_batch(
 
 
 @in_loop
+async def test_a_refusal_ends_if_another_leader_has_committed_the_batch():
+    leader = AdmittingLeader()
+    first = leader.append(b"0", sequence=40)
+    await leader.gate.response(ErrorCode.NOT_COORDINATOR)
+    assert first.exception().code is ErrorCode.NOT_ENOUGH_REPLICAS
+    producer = leader.partition.producers[ORIGIN.producer_id] = Producer(ORIGIN.producer_epoch, 0)
+    producer.batch_metadata, producer.committed_sequence = ((40, 0, 0, 0),), 40
+    leader.append(b"1", sequence=41)
+    await leader.gate.response(ErrorCode.NONE)
+    assert leader.partition.batches == [b"1"]
+
+
+@in_loop
 async def test_a_failed_append_refuses_what_stands_behind_it() -> None:
     leader = AdmittingLeader()
     first, second = leader.append(b"0", sequence=0), leader.append(b"1", sequence=10)
