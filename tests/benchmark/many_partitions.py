@@ -36,15 +36,15 @@ class Run:
         }
 
     def idle(self, name: str) -> None:
-        """Measure the first window in which no log is synced."""
+        """Measure the first window in which no log is synced, and none gets a new file."""
         self._metric("ottla_logs")  # the first scrape imports modules
         time.sleep(WINDOW_SECONDS + 1)  # and so does a node after its start
         for _ in attempts("the end of all syncs", seconds_max=SECONDS_MAX, pause_seconds=0.02):
-            flushes = self._metric("ottla_log_flushes_total")
+            work = self._finished_work()
             cpu = self._brokers.cpu_seconds()
             time.sleep(WINDOW_SECONDS)
             cores = (self._brokers.cpu_seconds() - cpu) / WINDOW_SECONDS
-            if flushes == self._metric("ottla_log_flushes_total"):
+            if work == self._finished_work():
                 break
         self._note(name, cores, "cores")
 
@@ -101,6 +101,15 @@ class Run:
         self._note("the restarted broker is in every ISR", time.monotonic() - began, "s")
         logs = "".join(map(cluster.log, cluster.node_ids))
         self._note("fenced brokers, including the killed one", logs.count(": fence it"), "")
+
+    def _finished_work(self) -> tuple[list[float], int]:
+        """Return the nodes' counts of flushes, and the time of the last change of a log's folder.
+
+        The counts leave out the flushes that empty a journal. These write the first manifests.
+        """
+        folders = self._cluster.directory.glob("*/log/many-*")
+        changed_ns = max((folder.stat().st_mtime_ns for folder in folders), default=0)
+        return self._metric("ottla_log_flushes_total"), changed_ns
 
     def _has_all_folders(self) -> bool:
         return all(
