@@ -22,6 +22,8 @@ killed with SIGKILL and restarted, and then each broker in turn. A gap is the lo
 new record of one key. The gap of the restart includes a session time-out of 6 s.
 The gap of a killed broker varies by seconds between runs, because it includes the client's
 [wait before it reconnects](../docs/develop/clients.md#settings-that-suit-a-client).
+If Connect is killed during a transaction, its restart
+[takes a minute](../docs/develop/frameworks.md#kafka-connect).
 [Frameworks](../docs/develop/frameworks.md) describes the programs and their settings.
 Faust is killed after its first commit. Killed earlier, it loses records, also on Apache Kafka.
 
