@@ -21,6 +21,7 @@ from broker.api.audit.unwritten import UnwrittenCountFile
 from ottla.core.clock import Clock
 from ottla.core.errors import ProtocolError
 from ottla.core.health.problems import AUDIT_LOG_SUBJECT, Problem, ProblemKind
+from ottla.core.health.remedies import restart_step
 from ottla.core.health.steps import Action, manual_step
 from ottla.core.rate_limited_log import RateLimitedLogger
 
@@ -169,13 +170,16 @@ class AuditQueue:
             self._seen_loss = self.lost, now_ms + LOSS_REPORT_DURATION_MS
         if (obstacle := self._obstacle(now_ms)) is not None:
             cause = f"{AUDIT_LOG_SUBJECT} cannot be written to {self._name}: {obstacle}"
-            step = manual_step(Action.INVESTIGATE, "mend that before further entries are lost")
+            steps = [manual_step(Action.INVESTIGATE, "mend that before further entries are lost")]
         elif now_ms < self._seen_loss[1]:
             cause = f"{AUDIT_LOG_SUBJECT} in {self._name} has lost entries within the last hour"
-            step = manual_step(Action.INVESTIGATE, "look for the number in the broker's log")
+            steps = [
+                manual_step(Action.INVESTIGATE, "look for the number in the broker's log"),
+                restart_step(self._node_id).only_if("if this warning must end sooner"),
+            ]
         else:
             return
-        yield Problem.with_steps(ProblemKind.BACKGROUND_WORK_FAILS, cause, step)
+        yield Problem.with_steps(ProblemKind.BACKGROUND_WORK_FAILS, cause, *steps)
 
     def _obstacle(self, now_ms: int) -> str | None:
         """Return why entries wait, or None unless they have waited long enough to report it."""

@@ -100,3 +100,21 @@ def a_forgotten_throttle_keeps_a_follower_out_of_sync(site):
     site.ottla("config", "set", *(f"{name}=*" for name in LISTS), "--topic", TOPIC)
     site.start(3)
     site.wait_serving(3)
+
+
+@case("background_work_fails", combined=False)
+def a_broker_stops_while_audit_entries_wait(site):
+    def doctor_says(words):
+        return any(words in str(advice) for advice in site.read_advice(()))
+
+    site.wait_until(lambda: ("__ottla_audit", 0) in site.partitions(), "the audit log's topic")
+    site.kill(2)
+    site.kill(3)
+    site.wait_isr(TOPIC, 0, [1])
+    site.ottla("config", "set", "segment.jitter.ms=1", "--topic", TOPIC)
+    site.wait_until(lambda: doctor_says("audit log cannot be written"), "waiting entries")
+    site.stop(1)
+    for node_id in (1, 2, 3):
+        site.start(node_id)
+    site.wait_serving(1, 2, 3)
+    site.wait_until(lambda: doctor_says("has lost entries"), "the report of the loss")
